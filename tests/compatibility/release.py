@@ -23,6 +23,7 @@ from millstream import Admin
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
+from tests.compatibility.stored_alerts import store_alerts, store_rules
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
@@ -87,11 +88,13 @@ def keep(name: str, working: Path) -> None:
     try:
         # The first membership reaches a snapshot, and the second stays in the journal.
         store_membership(node.address)
+        store_rules(node.address)
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_sealed(node.address, stored)
         store_security(node.address, stored)
+        store_alerts(node.address, stored)
         stored["remembers_retention"] = True
         until_compacted(working / "data" / "log")
         store_membership(node.address)

@@ -18,6 +18,7 @@ from millstream import (
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
+from tests.compatibility.stored_alerts import check_alerts
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
@@ -143,6 +144,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         assert voters == {1: node.address}
         if security := stored.get("security"):
             check_security(node.address, security)
+        if alerts := stored.get("alerts"):
+            check_alerts(node.address, alerts)
         if transactions := stored.get("transactions"):
             check_transactions(node.address, node.kafka_bootstrap, transactions)
         if sealed := stored.get("sealed"):

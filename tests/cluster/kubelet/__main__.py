@@ -61,6 +61,7 @@ async def play(values: str, folder: Path, *, loopback: bool) -> None:
     secrets = {
         "millstream-admin": {"token": token.encode()},
         "shipper-password": {"password": SHIPPER_PASSWORD.encode()},
+        "oncall-url": {"url": b"https://hooks.invalid/unused"},
         "millstream-cluster": {"secret": token_hex().encode()},
     }
     requests = requested_certificates(objects)

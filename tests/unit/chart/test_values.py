@@ -8,6 +8,7 @@ import shutil
 import pytest
 import yaml
 
+from millstream_server.cli.commands.apply_file import parse_declaration
 from tests.cluster.kubelet.certificates import requested_certificates
 from tests.cluster.kubelet.manifests import read_manifests, secret_sources
 from tests.helm.pod_rules import check_pods, containers_of, started
@@ -18,6 +19,8 @@ BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
 NODE_PORT = "external.enabled=true,external.type=NodePort"
 TOPIC = "provisioning.topics[0].name=logs"
 USER = "provisioning.users[0].name=ann,provisioning.users[0].passwordSecret"
+RULE = "provisioning.alerts.rules[0].name=a,provisioning.alerts.rules[0].topics=logs"
+HOOK = "provisioning.alerts.destinations[0]"
 PLAIN_NODE_PORT = f"{NODE_PORT},external.tls.enabled=false,external.allowInsecure=true"
 
 
@@ -41,6 +44,9 @@ def templates(values):
         (f"{TOPIC},tls.enabled=true,auth.enabled=true,auth.superUsers={{User:a}}", "admin token"),
         (f"{USER}=ann", "no effect without auth.enabled"),
         (f"{USER}=Hunter2!", "not the password itself"),
+        (RULE, "exactly one of above, silence and newPattern"),
+        (f"{HOOK}.name=a,{HOOK}.kind=slack", "exactly one of urlSecret and url"),
+        (f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=https://a", "not the url itself"),
         ("tls.enable=true", "enable"),
         ("syslog.enabled=true,tls.enabled=true", "Set syslog.user"),
         ("syslog.enabled=true,syslog.tls=true", "syslog.tls needs"),
@@ -323,6 +329,23 @@ def test_the_job_gets_a_required_client_certificate_but_no_key_of_a_node():
     [job] = read_manifests(render_chart("--set", values)).jobs
     [(_, items)] = secret_sources(job.volumes["provisioning"])
     assert [item["key"] for item in items] == ["ca.crt", "provisioning.crt", "provisioning.key"]
+
+
+def test_the_job_applies_alerts_with_urls_from_secrets(tmp_path):
+    hook = f"{HOOK}.name=a,{HOOK}.kind=slack,{HOOK}.urlSecret=hook"
+    objects = render_chart("--set", f"{RULE},provisioning.alerts.rules[0].above=0,{hook}")
+    [job] = read_manifests(objects).jobs
+    [(secret, [item])] = secret_sources(job.volumes["provisioning"])
+    (tmp_path / item["path"]).write_text("the URL")
+    text = of_kind(objects, "ConfigMap")["millstream-provisioning"]["data"]["declaration.json"]
+    [rule], [destination] = parse_declaration(text.encode(), "").alerts.resolved(tmp_path)
+    assert (secret, item["key"], destination.url, rule.above) == ("hook", "url", "the URL", 0)
+
+
+def test_notifications_link_to_the_first_origin_of_the_console():
+    [template] = templates("console.enabled=true,console.origins={https://a,https://b}").values()
+    variable = {"name": "MILLSTREAM_CONSOLE__URL", "value": "https://a"}
+    assert variable in template["spec"]["containers"][0]["env"]
 
 
 def test_the_chart_has_every_dashboard():

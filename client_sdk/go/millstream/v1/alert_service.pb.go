@@ -339,8 +339,8 @@ type AlertRule struct {
 	Statistic string `protobuf:"bytes,7,opt,name=statistic,proto3" json:"statistic,omitempty"`
 	// Up to four fields. Each combination of their values fires and resolves separately. Not for NEW_PATTERN.
 	GroupBy []string `protobuf:"bytes,8,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
-	// How long before the window a line makes its pattern known (NEW_PATTERN) or its group expected (SILENCE with `group_by`),
-	// milliseconds. Zero: one day. Not for other rules.
+	// How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE with
+	// `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and five minutes for SILENCE. Not for other rules.
 	BaselineMs uint64 `protobuf:"varint,9,opt,name=baseline_ms,json=baselineMs,proto3" json:"baseline_ms,omitempty"`
 	// The names of the destinations to notify.
 	Destinations []string `protobuf:"bytes,10,rep,name=destinations,proto3" json:"destinations,omitempty"`
@@ -862,7 +862,7 @@ type ApplyAlertsRequest struct {
 	ValidateOnly bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	// A name for the file that the rules come from. It is stored with the rules that this request creates.
 	Source string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
-	// Delete the caller's own rules that were created with the same `source`, and are not in `rules`.
+	// Delete the caller's own rules that have the same `source`, and are not in `rules`.
 	Prune bool `protobuf:"varint,6,opt,name=prune,proto3" json:"prune,omitempty"`
 	// Make the caller the owner of all of `rules`. Without it, an administrator can change another user's rule only with the permission
 	// to read every topic that the rule can select.

@@ -222,8 +222,8 @@ class AlertRule(_message.Message):
     statistic: _builtins.str
     """Only for THRESHOLD: a statistic such as `p95(duration_ms)`. Empty: the number of lines."""
     baseline_ms: _builtins.int
-    """How long before the window a line makes its pattern known (NEW_PATTERN) or its group expected (SILENCE with `group_by`),
-    milliseconds. Zero: one day. Not for other rules.
+    """How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE with
+    `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and five minutes for SILENCE. Not for other rules.
     """
     description: _builtins.str
     """A text for the people who are notified."""
@@ -495,7 +495,7 @@ class ApplyAlertsRequest(_message.Message):
     source: _builtins.str
     """A name for the file that the rules come from. It is stored with the rules that this request creates."""
     prune: _builtins.bool
-    """Delete the caller's own rules that were created with the same `source`, and are not in `rules`."""
+    """Delete the caller's own rules that have the same `source`, and are not in `rules`."""
     take_ownership: _builtins.bool
     """Make the caller the owner of all of `rules`. Without it, an administrator can change another user's rule only with the permission
     to read every topic that the rule can select.

@@ -142,8 +142,6 @@ class ApplyPlan:
                     "may not read all of its topics; take it over with `millstream alert adopt`",
                 )
         new = deepcopy(old)
-        # A rule that has moved to another file must not be pruned with the first file.
-        new.source = old.source and (request.source or old.source)
         if (
             rule != old.rule
             or owner.user != old.owner.user
@@ -157,6 +155,11 @@ class ApplyPlan:
     def _warnings(self, record: AlertRuleRecord) -> Iterator[str]:
         rule, owner = record.rule, principal_text(record.owner.user)
         yield from (hint.text for hint in check_query(rule.query))
+        if record.source and self._request.source not in ("", record.source):
+            yield (
+                f"The rule was created by {record.source}, which can still prune it. To move the "
+                "rule, delete it and apply this file again."
+            )
         if not rule.destinations:
             yield "The rule has no destination, so it notifies nobody."
         if not self._permissions.may_see_results(owner, rule.topics):

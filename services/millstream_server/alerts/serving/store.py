@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TypeVar
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import ALERTS_VERSION
+from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterCatalog, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
@@ -18,6 +18,7 @@ from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.security.authorization.authorizer import Authorizer
 
 _ATTEMPTS_MAX = 20
+_RAISE_S = 3.0
 
 _Response = TypeVar("_Response")
 
@@ -74,6 +75,11 @@ class CatalogStore:
             image = await self._plane.read_barrier()
         except ServiceError as error:
             raise ServiceError(Reason.UNAVAILABLE, error.message, indeterminate=False) from None
+        # A new cluster raises its version just after it has started.
+        with suppress(ServiceError, TimeoutError):
+            async with asyncio.timeout(_RAISE_S):
+                while image.metadata_version == FIRST_VERSION:
+                    image = await self._plane.wait_for_version(image.version + 1)
         if image.metadata_version < ALERTS_VERSION:
             raise ServiceError(
                 Reason.UNSUPPORTED,

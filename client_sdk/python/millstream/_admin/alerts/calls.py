@@ -64,7 +64,7 @@ class AlertCalls(ABC):
 
         Only administrators may pass destinations. One without a name is added to all ``rules``.
         A replaced rule keeps its mute, and its owner unless ``take_ownership`` is set. ``prune``
-        deletes your other rules that were applied with the same ``source``, such as a file's name.
+        deletes your other rules that were created with the same ``source``, such as a file's name.
         """
         response = await self._call(
             methods.CREATE if create_only else methods.APPLY,

@@ -77,8 +77,8 @@ export type AlertRule = Message<"millstream.v1.AlertRule"> & {
   groupBy: string[];
 
   /**
-   * How long before the window a line makes its pattern known (NEW_PATTERN) or its group expected (SILENCE with `group_by`),
-   * milliseconds. Zero: one day. Not for other rules.
+   * How long before the window a line makes its pattern known (NEW_PATTERN), or makes a new rule expect its group (SILENCE with
+   * `group_by`), milliseconds. Zero: one day for NEW_PATTERN, and five minutes for SILENCE. Not for other rules.
    *
    * @generated from field: uint64 baseline_ms = 9;
    */
@@ -394,7 +394,7 @@ export type ApplyAlertsRequest = Message<"millstream.v1.ApplyAlertsRequest"> & {
   source: string;
 
   /**
-   * Delete the caller's own rules that were created with the same `source`, and are not in `rules`.
+   * Delete the caller's own rules that have the same `source`, and are not in `rules`.
    *
    * @generated from field: bool prune = 6;
    */

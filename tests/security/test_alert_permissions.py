@@ -1,0 +1,187 @@
+"""No user gains access through another user's alert rule or saved search."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from millstream import (
+    Admin,
+    AlertDestination,
+    AlertRule,
+    PermissionDeniedError,
+    SavedSearch,
+    UnknownResourceError,
+)
+from millstream.testing import Cluster
+from millstream.v1 import alert_service_pb2 as pb
+from millstream.v1.alert_service_pb2_grpc import AlertServiceStub
+from millstream.v1.broker_service_pb2 import PublishRequest
+from millstream_protocol.errors import Reason
+from tests.fakes.webhook import Webhook
+from tests.security.secured import acl, error_from, secure_settings, secured_cluster
+from tests.waiting import wait_until
+
+FAST = {"alerts.interval.ms": 200}
+OPEN, ALL_LOGS = ("READ", "topic:logs.open"), ("READ", "topic:logs.*")
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    with secured_cluster(tmp_path_factory.mktemp("secured"), 2, FAST) as running:
+        for name in ("open", "secret"):
+            running.create_topic(f"logs.{name}")
+            record = {"value": f'{{"customer": "{name}"}}'.encode()}
+            running.admin.broker.Publish(PublishRequest(topic=f"logs.{name}", records=[record]))
+        yield running
+
+
+@pytest.fixture(scope="module")
+def root(secured):
+    with Admin(bootstrap_servers=secured.addresses, token=secured.admin_token) as admin:
+        yield admin
+
+
+@pytest.fixture
+def user(secured):
+    with ExitStack() as stack:
+        yield lambda name, *permissions: stack.enter_context(
+            Admin(bootstrap_servers=secured.addresses, token=secured.token(name, *permissions))
+        )
+
+
+def rule(name, topics="logs.*"):
+    return AlertRule(name, topics, above=0, group_by="customer", window_ms=3_600_000)
+
+
+def customers(items):
+    return {item.group["customer"] for item in items if item.group}
+
+
+def wait_for_groups(admin, name, *expected):
+    wait_until(lambda: customers(admin.describe_alert(name).firing) == set(expected))
+
+
+def test_a_rule_counts_only_its_owners_topics_even_after_an_administrator_edits_it(user, root):
+    ann = user("ann", OPEN)
+    ann.create_alert(rule("anns"))
+    root.apply_alerts([replace(rule("anns"), query="customer=*")])
+    wait_for_groups(ann, "anns", "open")
+    assert ann.describe_alert("anns").owner == "User:ann"
+    with pytest.raises(PermissionDeniedError):
+        ann.create_alert(rule("forbidden", "logs.secret"))
+    assert customers(ann.test_alert("anns", since="1h").firings) == {"open"}
+
+
+def test_a_rule_is_visible_only_with_all_its_topics_and_changed_only_by_its_owner(
+    secured, user, root
+):
+    root.create_alert(rule("wide"))
+    root.save_search(SavedSearch("wide", "logs.*"))
+    secured.add_acls(acl("denied", "READ", "topic:logs.deleted", deny=True))
+    colleague = user("colleague", ALL_LOGS)
+    wait_for_groups(colleague, "wide", "open", "secret")
+    wait_until(lambda: colleague.list_alert_history("wide"))
+    assert colleague.list_saved_searches() == [SavedSearch("wide", "logs.*")]
+    for change in (
+        lambda: colleague.apply_alerts([rule("wide")], take_ownership=True),
+        lambda: colleague.mute_alert("wide", 1000),
+        lambda: colleague.delete_alert("wide"),
+        lambda: colleague.save_search(SavedSearch("wide", "logs.open"), replace=True),
+        lambda: colleague.delete_saved_search("wide"),
+    ):
+        with pytest.raises(PermissionDeniedError):
+            change()
+    for other in (user("narrow", OPEN), user("denied", ALL_LOGS)):
+        assert "wide" not in [alert.name for alert in other.list_alerts()]
+        assert other.list_alert_history("wide") == other.list_saved_searches() == []
+        for call in (other.describe_alert, other.test_alert, other.delete_alert):
+            with pytest.raises(UnknownResourceError):
+                call("wide")
+
+
+@pytest.mark.parametrize("name", ["narrowed", "reused"])
+def test_the_results_of_a_rules_earlier_topics_stay_hidden(user, root, name):
+    reader = user(name, OPEN)
+    root.create_alert(rule(name, "logs.secret"))
+    wait_until(lambda: customers(root.list_alert_history(name)))
+    if name == "reused":
+        root.delete_alert(name)
+    (reader if name == "reused" else root).apply_alerts([rule(name, "logs.open")])
+    assert "secret" not in repr(reader.describe_alert(name))
+    wait_until(lambda: "open" in customers(reader.list_alert_history(name)))
+    assert "secret" not in repr((reader.describe_alert(name), reader.list_alert_history(name)))
+
+
+def test_an_administrator_without_read_cannot_see_or_redirect_results(user, root):
+    operator = user("operator", ("ALTER", "cluster"))
+    root.create_alert(rule("roots"))
+    wait_until(lambda: operator.describe_alert("roots").state == "firing")
+    assert not operator.describe_alert("roots").firing
+    assert not operator.list_alert_history("roots")
+    with pytest.raises(PermissionDeniedError, match="adopt"):
+        operator.apply_alerts([replace(rule("roots"), query="password")])
+    operator.mute_alert("roots", 1000)
+
+
+def test_only_administrators_add_destinations_and_only_readers_use_them(user, root):
+    reader, shipper = user("reader", OPEN), user("shipper", ("WRITE", "topic:logs.*"))
+    notifying = replace(rule("notifying"), destinations="team")
+    with Webhook() as webhook:
+        root.apply_alerts([], [AlertDestination("team", "webhook", webhook.url)])
+        with pytest.raises(PermissionDeniedError):
+            reader.create_alert(rule("notifying"), webhook=webhook.url)
+        with pytest.raises(PermissionDeniedError):
+            shipper.create_alert(notifying)
+        reader.create_alert(notifying)
+        [request, *_] = wait_until(webhook.accepted)
+        assert [sample["topic"] for sample in request.body["samples"]] == ["logs.open"]
+        reader.delete_alert("notifying")
+        root.delete_alert_destination("team")
+
+
+def test_the_rule_of_a_deleted_user_fails_until_it_is_adopted(user, root):
+    user("leaver", OPEN).create_alert(rule("orphan"))
+    root.delete_user("leaver")
+    wait_until(lambda: "User:leaver no longer has" in root.describe_alert("orphan").error)
+    root.apply_alerts([rule("orphan")], take_ownership=True)
+    wait_for_groups(root, "orphan", "open", "secret")
+
+
+def test_of_two_users_who_create_a_name_on_different_brokers_only_one_succeeds(secured):
+    stubs = [
+        AlertServiceStub(secured.client(secured.token(f"racer{broker}", OPEN), broker))
+        for broker in (0, 1)
+    ]
+
+    def create(stub, name):
+        message = pb.AlertRule(name=name, topics=["logs.open"], kind=pb.ALERT_KIND_THRESHOLD)
+        error = error_from(lambda: stub.ApplyAlerts(pb.ApplyAlertsRequest(rules=[message])))
+        return error and error.reason
+
+    with ThreadPoolExecutor() as pool:
+        for number in range(5):
+            assert set(pool.map(create, stubs, [f"race{number}"] * 2)) == {
+                None,
+                Reason.PERMISSION_DENIED,
+            }
+
+
+def test_a_rule_from_before_security_reports_its_anonymous_owner(tmp_path):
+    with (
+        Cluster(folder=tmp_path / "data") as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        admin.create_topics(["logs.open"])
+        admin.create_alert(rule("early"))
+    settings, token = secure_settings(tmp_path)
+    settings |= {**FAST, "authentication.mode": "optional"}
+    with (
+        Cluster(folder=tmp_path / "data", config=settings) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers, token=token) as admin,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as anonymous,
+    ):
+        wait_until(lambda: "ANONYMOUS" in admin.describe_alert("early").error)
+        with pytest.raises(UnknownResourceError):
+            anonymous.delete_alert("early")

@@ -1,0 +1,57 @@
+"""Changes of the catalog, and the internal topics that the first rule creates."""
+
+import pytest
+
+from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
+from millstream_metadata.image_codec import decode_image, encode_image
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from tests.fakes import metadata_images as images
+from tests.fakes.metadata_requests import execute
+
+RULE = {"rule": {"name": "errors", "labels": dict.fromkeys("abcdefgh", "x")}}
+HOOK = {"name": "hook", "kind": 1, "url": "https://hooks.invalid/s3cret"}
+CREATE = pb.ExecuteRequest(create_topic={"name": ALERT_STATE_TOPIC})
+
+
+def upgraded(image):
+    return images.after(image, images.raise_version(image))
+
+
+def alter(image, revision, **items):
+    return execute(
+        image, pb.ExecuteRequest(alter_catalog={"change": {"revision": revision, **items}})
+    )
+
+
+def test_only_the_first_rule_creates_the_internal_topics():
+    image, _ = alter(upgraded(images.image_with(1)), 1, searches=[{"name": "mine"}])
+    assert not image.topics
+    image, _ = alter(image, 2, rules=[RULE])
+    assert image.topic(ALERT_STATE_TOPIC).internal
+    assert image.topic(ALERT_HISTORY_TOPIC).internal
+    assert alter(image, 3, rules=[RULE])[0].topics == image.topics
+
+
+def test_a_change_that_is_based_on_an_older_revision_has_no_effect():
+    image, _ = alter(upgraded(images.image_with(1)), 1, destinations=[HOOK])
+    after, response = alter(image, 1, removed_destinations=["hook"])
+    assert after is image
+    assert response.stale_catalog
+
+
+def test_a_snapshot_keeps_the_catalog_and_a_printed_image_has_no_url():
+    items = {"rules": [RULE], "destinations": [HOOK], "searches": [{"name": "mine"}]}
+    image, _ = alter(upgraded(images.image_with(1)), 1, **items)
+    restored = decode_image(encode_image(image))
+    assert restored.catalog == image.catalog
+    assert encode_image(restored) == encode_image(image)
+    assert "s3cret" not in repr(image)
+
+
+def test_the_names_are_reserved_but_an_older_topic_is_not_taken_over():
+    with pytest.raises(ServiceError, match="is internal"):
+        execute(upgraded(images.image_with(1)), CREATE)
+    image, _ = execute(images.image_with(1), CREATE)
+    with pytest.raises(ServiceError, match="which an ordinary topic has"):
+        alter(upgraded(image), 1, rules=[RULE])

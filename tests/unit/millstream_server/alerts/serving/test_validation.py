@@ -1,0 +1,83 @@
+"""Mistakes in rules and URLs, and the limits of the catalog."""
+
+import math
+
+import pytest
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_metadata.catalog import Catalog
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+from millstream_server.alerts.serving.limits import ITEMS_MAX, USER_SHARES, check_limits
+from millstream_server.alerts.serving.validation import check_url, checked_rule
+
+
+def checked(**fields):
+    return checked_rule(
+        pb.AlertRule(**{"topics": ["logs"], "kind": pb.ALERT_KIND_THRESHOLD, **fields})
+    )
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"kind": 0}, "the kind"),
+        ({"kind": 99}, "the kind"),
+        ({"topics": []}, "at least one topic"),
+        ({"topics": ["level>=error"]}, "topics: "),
+        ({"query": "("}, "query: "),
+        ({"statistic": "p95"}, "statistic: "),
+        ({"statistic": "avg(a),max(b)"}, "statistic: "),
+        ({"above": math.nan}, "finite"),
+        ({"above": -1}, "negative"),
+        ({"window_ms": 5}, "one second"),
+        ({"baseline_ms": 5000}, "has a baseline"),
+        ({"kind": pb.ALERT_KIND_SILENCE, "above": 1}, "cannot have a threshold"),
+        ({"kind": pb.ALERT_KIND_NEW_PATTERN, "group_by": ["a"]}, "cannot group"),
+        ({"group_by": list("abcde")}, "at most 4"),
+        ({"labels": {"a-b": "c"}}, "as in Prometheus"),
+        ({"labels": {"alertname": "c"}}, "reserved"),
+        ({"description": "x" * 9000}, "bytes"),
+    ],
+)
+def test_an_invalid_rule_is_rejected_with_the_reason(fields, message):
+    with pytest.raises(ServiceError, match=message):
+        checked(**fields)
+
+
+def test_a_checked_rule_has_its_defaults_and_does_not_change_again():
+    rule = checked(kind=pb.ALERT_KIND_NEW_PATTERN)
+    assert (rule.query, rule.window_ms, rule.baseline_ms) == ("level>=error", 300_000, 86_400_000)
+    assert checked_rule(rule) == rule
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "s3cret",
+        "ftp://s3cret",
+        "http:///s3cret",
+        "http://a:s3cret",
+        "http://[s3cret",
+        "http://a..b/s3cret",
+        "http://a/s3cret\n",
+    ],
+)
+def test_the_error_for_an_invalid_url_does_not_quote_it(url):
+    with pytest.raises(ServiceError) as failure:
+        check_url(url)
+    assert "s3cret" not in str(failure.value)
+
+
+@pytest.mark.parametrize("url", ["https://u:p@a.invalid./x?y=1", "http://[::1]:1", "http://a_b"])
+def test_credentials_addresses_and_container_names_are_valid_in_a_url(url):
+    check_url(url)
+
+
+def test_a_user_cannot_fill_the_catalog_but_can_always_delete():
+    names = list(map(str, range(ITEMS_MAX // USER_SHARES + 2)))
+    change = ChangeCatalog(searches=[{"name": name, "owner": "User:ann"} for name in names])
+    with pytest.raises(ServiceError, match="a user can have at most 250 saved searches"):
+        check_limits(Catalog(), change, "User:ann")
+    check_limits(Catalog(), change, None)
+    check_limits(Catalog().changed(change), ChangeCatalog(removed_searches=["0"]), "User:ann")

@@ -1,0 +1,213 @@
+"""``millstream alert`` against a cluster in the test's process."""
+
+import json
+import shlex
+
+import pytest
+
+from millstream import (
+    Admin,
+    AlertRule,
+    InvalidRequestError,
+    Producer,
+    QuerySyntaxError,
+    ResourceAlreadyExistsError,
+    SavedSearch,
+    UnsupportedError,
+)
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.fakes.webhook import Webhook
+from tests.waiting import wait_until
+
+FILE = """
+destinations:
+- {name: chat, kind: slack, urlEnv: CHAT_URL}
+- {name: pager, kind: alertmanager, urlFile: pager.url}
+rules:
+- {name: slow, topics: logs.*, stats: p95(ms), above: 0.5, by: "a,b", within: 1h1s, to: [chat]}
+- {name: new, topics: ["@logs"], newPattern: true, query: x, labels: {tier: 1}, to: pager}
+"""
+QUIET = "- {name: quiet, topics: logs.shop, silence: true}\n"
+
+
+@pytest.fixture(scope="module")
+def webhook():
+    with Webhook() as webhook:
+        yield webhook
+
+
+@pytest.fixture(scope="module")
+def address(webhook):
+    with Cluster(alerts_interval_ms=200) as cluster:
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            admin.create_topics(["logs.shop"])
+        yield cluster.bootstrap_servers
+
+
+@pytest.fixture(autouse=True)
+def admin(address):
+    with Admin(bootstrap_servers=address) as admin:
+        yield admin
+        for alert in admin.list_alerts():
+            admin.delete_alert(alert.name)
+        for destination in admin.list_alert_destinations():
+            admin.delete_alert_destination(destination.name)
+
+
+@pytest.fixture
+def run(address, webhook, tmp_path, capsys, caplog, monkeypatch):
+    """Run a command, in which FILE has ``text``. No output may contain the webhook's URL."""
+    monkeypatch.setenv("CHAT_URL", webhook.url)
+    (tmp_path / "pager.url").write_text(webhook.url + "\n")
+    # The command line changes these levels, and caplog restores them.
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        caplog.set_level("NOTSET", name)
+
+    def run(command, text="", *, succeeds=True, group="alert"):
+        (tmp_path / "file").write_text(text.replace("$URL", webhook.url))
+        command = command.replace("$URL", webhook.url).replace("FILE", str(tmp_path / "file"))
+        code = main([group, *shlex.split(command), "-b", address])
+        printed = "".join(capsys.readouterr())
+        assert (code == 0) == succeeds, printed
+        assert "s3cret" not in printed
+        return printed
+
+    return run
+
+
+def names(admin):
+    return [alert.name for alert in admin.list_alerts()]
+
+
+def test_a_rule_is_created_fires_is_tested_muted_and_deleted(run, address, webhook):
+    create = "create checkout 'logs.*' 'service=shop level>=error' --above 10 --within 5m"
+    assert (
+        run(f"{create} --webhook $URL") == "destination webhook-1 created\nrule checkout created\n"
+    )
+    assert "--replace" in run(create, succeeds=False)
+    with Producer(bootstrap_servers=address) as producer:
+        for _ in range(11):
+            producer.send("logs.shop", b'{"service": "shop", "level": "error"}')
+    wait_until(lambda: webhook.accepted(rule="checkout", status="firing", count=11))
+    wait_until(
+        lambda: "checkout firing 11 count > 10 in 5m webhook-1" in " ".join(run("list").split())
+    )
+    wait_until(lambda: "firing" in run("history checkout"))
+    assert "would have fired 1 time" in run("test checkout")
+    assert "would not have fired" in run("test checkout --above 11 --since 1h")
+    assert "service=shop" in run("test draft logs.shop --above 0 --by service --since 1h")
+    run("mute checkout --for 2h --reason deploying")
+    assert "webhook-1 unchanged\nrule checkout updated" in run(
+        f"{create} --webhook $URL --label a=b --replace"
+    )
+    assert "deploying" in run("describe checkout")
+    run("unmute checkout")
+    assert json.loads(run("describe checkout --format json"))["mutedUntilMs"] is None
+    assert "checkout" in run("destination delete webhook-1 -y", succeeds=False)
+    run("delete checkout -y")
+    assert "No alert rules" in run("list")
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("create a logs.shop", "exactly one of --above"),
+        ("create a logs.shop --above 1 --silence", "exactly one of --above"),
+        ("create 'logs.*' error --above 1", "the first argument is a name"),
+        ("create a logs.shop '(' --above 1 --webhook $URL", "rule a: query: "),
+        ("create a logs.shop --above 1 --within 5", "--within"),
+        ("create a logs.shop --above 1 --to oncal", "no destination oncal"),
+        ("create a logs.shop --above 1 --to $URL", "--to takes names"),
+        ("create a logs.shop --above 1 --slack ''", "is empty"),
+        ("destination create $URL --slack $URL", "the name of a destination"),
+        ("destination test $URL", "there is no destination"),
+        ("test a 'log.*' --silence", "no topic matches"),
+        ("history typo", "there is no alert rule typo"),
+    ],
+)
+def test_a_mistake_is_explained_and_stores_nothing(run, admin, command, message):
+    assert message in run(command, succeeds=False)
+    assert names(admin) == admin.list_alert_destinations() == []
+
+
+def test_a_rule_without_topics_or_destinations_gets_warnings(run):
+    printed = run("create a 'log.*' --above 1")
+    assert "notifies nobody" in printed
+    assert "No topic matches 'log.*'" in printed
+
+
+def test_a_destination_is_tested_and_its_url_is_replaced(run, webhook):
+    with Webhook() as broken:
+        broken.status = 404
+        run(f"destination create team --webhook {broken.url}")
+        assert "404" in run("destination test team", succeeds=False)
+    run("destination create team --webhook @FILE --replace", "$URL\n")
+    run("destination test team")
+    assert webhook.accepted(kind="test")
+    assert "team  webhook" in run("destination list")
+
+
+def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
+    assert "would create rule slow" in run("apply FILE --dry-run", FILE)
+    assert names(admin) == []
+    run("create manual logs.shop --above 100")
+    run("apply FILE", "source: other\nrules: [{name: other, topics: logs.shop, above: 100}]")
+    run("apply FILE", FILE + QUIET)
+    assert run("apply FILE", FILE).count(" unchanged\n") == 4
+    assert "would delete rule quiet" in run("apply FILE --prune --dry-run", FILE)
+    assert "rule quiet deleted" in run("apply FILE --prune", FILE)
+    assert names(admin) == ["manual", "new", "other", "slow"]
+    assert run("apply FILE", run("export")).count(" unchanged\n") == 4
+    run("apply FILE --prune", "rules: []")
+    assert names(admin) == ["manual", "other"]
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (FILE + "- {name: a, topics: b, above: 1, query: '('}", "rule a: query: "),
+        (FILE + "- {name: a, topics: b, abov: 1}", "unknown field `abov`"),
+        (FILE + "- {name: a, topics: b}", "exactly one of above"),
+        (FILE + "- {name: a, topics: b, above: 1, to: '$URL'}", "the name of a destination"),
+        (FILE + QUIET * 2, "declared 2 times"),
+        (FILE + "rules: []", "duplicate key"),
+        (FILE.replace("CHAT_URL", "UNSET_URL"), "environment variable UNSET_URL"),
+        (FILE.replace("pager.url", "'$URL'"), "in place of the file"),
+        (FILE.replace("urlEnv: CHAT_URL", "url: '$URL"), "line "),
+        ("", "Expected `object`"),
+    ],
+)
+def test_a_file_with_one_mistake_changes_nothing(run, admin, text, message):
+    assert message in run("apply FILE", text, succeeds=False)
+    assert names(admin) == admin.list_alert_destinations() == []
+
+
+def test_the_file_of_a_cluster_creates_topics_before_its_rules(run, admin):
+    text = "topics: [{name: fresh}]\nalerts: {rules: [{name: a, topics: fresh, above: 1}]}"
+    assert "no topic" not in run("apply FILE", text, group="cluster")
+    assert "rule a deleted" in run("apply FILE", "alerts: {prune: true}", group="cluster")
+
+
+def test_the_sdk_saves_searches_and_raises_specific_errors(admin):
+    search = SavedSearch("Slow paths", "@logs", "ms>500", since="1h", view="tab=chart")
+    admin.save_search(search)
+    with pytest.raises(ResourceAlreadyExistsError):
+        admin.save_search(search)
+    assert admin.list_saved_searches() == [search]
+    admin.delete_saved_search(search.name)
+    assert admin.list_saved_searches() == []
+    with pytest.raises(QuerySyntaxError):
+        admin.create_alert(AlertRule("a", "logs", "(", above=1))
+    with pytest.raises(InvalidRequestError, match="window_ms"):
+        admin.create_alert(AlertRule("a", "logs", above=1, window_ms="5m"))
+
+
+def test_a_cluster_that_may_still_be_rolled_back_stores_no_rule():
+    with (
+        Cluster(metadata_version_max=5) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        assert admin.list_alerts() == admin.list_alert_history() == []
+        with pytest.raises(UnsupportedError, match=r"^(?!.*0\.3\.0).*need metadata version 7"):
+            admin.create_alert(AlertRule("a", "logs", above=1))
