@@ -12,6 +12,7 @@ import pytest
 
 from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
 from tests.fakes.interfaces import ports_in_a_row
+from tests.fakes.webhook import Webhook
 from tests.programs import skip_or_fail
 
 pytestmark = pytest.mark.slow
@@ -50,10 +51,21 @@ def port() -> Iterator[int]:
 
 
 @pytest.fixture
-def terminal(tmp_path: Path, port: int) -> Iterator[Terminal]:
+def webhook_url() -> Iterator[str]:
+    with Webhook() as webhook:
+        yield webhook.url
+
+
+@pytest.fixture
+def terminal(tmp_path: Path, port: int, webhook_url: str) -> Iterator[Terminal]:
     made = Terminal(
         tmp_path,
-        {"MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}", "XDG_STATE_HOME": str(tmp_path)},
+        {
+            "MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}",
+            "XDG_STATE_HOME": str(tmp_path),
+            "WEBHOOK_URL": webhook_url,
+            "SLACK_URL": webhook_url,
+        },
         port,
     )
     yield made

@@ -8,6 +8,8 @@ from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.security import principals, records
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
+from millstream_server.alerts.serving import limits as catalog
+from millstream_server.alerts.serving import validation
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.transactions import ids
@@ -79,6 +81,14 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 | Statistics in a count | {request._STATISTICS_MAX} |
 | Top values of a count | {request._TOP_MAX:,} |
+
+## Alerts and saved searches
+
+{head}
+| Rules, destinations and saved searches | {catalog.ITEMS_MAX:,} of each, and {_size(catalog.CATALOG_BYTES_MAX)} in total; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
+| A rule or a saved search | {_size(catalog.ITEM_BYTES_MAX)} |
+| A rule's window and baseline | {validation._WINDOW_DAYS_MAX} and {validation._BASELINE_DAYS_MAX} days |
+| A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
 
 ## The cluster
 
