@@ -123,10 +123,10 @@ class Dispatcher:
             for sent in batch:
                 self._report(queue.outbox.finish(sent.id, failure, self._clock.monotonic_ms()))
 
-        is_batched = destination.kind == "alertmanager"
-        count_max = _ALERTS_PER_REQUEST_MAX if is_batched else _CONCURRENT_REQUESTS_MAX
-        if due := queue.outbox.take(count_max, self._clock.monotonic_ms()):
-            batches = [due] if is_batched else [[notification] for notification in due]
+        is_alertmanager = destination.kind == "alertmanager"
+        count_max = _ALERTS_PER_REQUEST_MAX if is_alertmanager else _CONCURRENT_REQUESTS_MAX
+        if due := queue.outbox.take(count_max, self._clock.monotonic_ms(), holds=is_alertmanager):
+            batches = [due] if is_alertmanager else [[notification] for notification in due]
             await asyncio.gather(*map(attempt, batches))
         return bool(due)
 

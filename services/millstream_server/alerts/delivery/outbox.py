@@ -4,6 +4,7 @@ The notifications of an alert are sent in order. Backoff delays only retries, wh
 a message that always fails does not delay other alerts. Times are monotonic.
 """
 
+from collections import Counter
 from typing import Protocol
 
 import msgspec
@@ -16,6 +17,8 @@ AGE_MS_MAX = 24 * 3_600_000
 REJECTIONS_MAX = 3
 #: How long the status reports a dropped notification.
 DROP_REPORT_MS = 3_600_000
+#: Longer than Alertmanager's default ``group_wait``.
+HOLD_MS_MAX = 35_000
 
 
 class Pauses(Protocol):
@@ -75,6 +78,8 @@ class Outbox:
         self._entries: dict[str, _Entry] = {}
         self._retry_at_ms = self._throttled_until_ms = 0
         self._delivered = self._failed_attempts = self._dropped = 0
+        # When each of the recent firings was delivered, by alert id.
+        self._fired_ms: dict[str, int] = {}
         self._last_drop: _Problem | None = None
         self._refresh_problem: _Problem | None = None
 
@@ -95,14 +100,27 @@ class Outbox:
         """Return True while the destination has asked for a pause."""
         return now_ms < self._throttled_until_ms
 
-    def take(self, count_max: int, now_ms: int) -> list[Notification]:
-        """Return one retry or several first attempts. Call ``finish`` for each of them."""
+    def take(self, count_max: int, now_ms: int, *, holds: bool = False) -> list[Notification]:
+        """Return one retry or several first attempts. Call ``finish`` for each of them.
+
+        Alertmanager does not forward a firing whose resolution follows at once, as it can after an
+        outage. With ``holds``, an alert's last resolution keeps its distance from the firing."""
+        self._fired_ms = {
+            key: ms for key, ms in self._fired_ms.items() if now_ms - ms < HOLD_MS_MAX
+        }
         if self.is_throttled(now_ms):
             return []
         oldest: dict[str, _Entry] = {}
         for entry in self._entries.values():
             oldest.setdefault(entry.alert_id, entry)
         ready = [entry for entry in oldest.values() if not entry.is_in_flight]
+        if holds:
+            counts = Counter(entry.alert_id for entry in self._entries.values())
+            ready = [
+                entry
+                for entry in ready
+                if counts[entry.alert_id] > 1 or not self._is_early(entry, now_ms)
+            ]
         failed = [entry for entry in ready if entry.problem]
         if failed and now_ms >= self._retry_at_ms:
             taken = [min(failed, key=lambda entry: entry.failure_number)]
@@ -117,6 +135,8 @@ class Outbox:
         entry = self._entries[notification_id]
         if failure is None:
             del self._entries[notification_id]
+            if entry.notification.status == "firing":
+                self._fired_ms[entry.alert_id] = now_ms
             self._delivered += 1
             self._retry_at_ms = 0
             self._pauses.reset()
@@ -160,6 +180,12 @@ class Outbox:
             error=problem.reason if problem else "",
             failing_since_ms=wall_ms - (now_ms - problem.since_ms) if problem else None,
         )
+
+    def _is_early(self, entry: _Entry, now_ms: int) -> bool:
+        sent, fired_ms = entry.notification, self._fired_ms.get(entry.alert_id)
+        if sent.status == "firing" or fired_ms is None:
+            return False
+        return now_ms - fired_ms < sent.at_ms - sent.started_ms
 
     def _fail(self, earlier: _Problem | None, failure: Failure, now_ms: int) -> _Problem:
         self._failed_attempts += 1

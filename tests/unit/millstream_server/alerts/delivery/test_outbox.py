@@ -5,7 +5,13 @@ from random import Random
 import pytest
 
 from millstream_server.alerts.delivery.failures import RETRY_AFTER_MS_MAX, failure_of
-from millstream_server.alerts.delivery.outbox import AGE_MS_MAX, DROP_REPORT_MS, PENDING_MAX, Outbox
+from millstream_server.alerts.delivery.outbox import (
+    AGE_MS_MAX,
+    DROP_REPORT_MS,
+    HOLD_MS_MAX,
+    PENDING_MAX,
+    Outbox,
+)
 from millstream_server.cluster.session.backoff import Backoff
 from tests.fakes.notifications import TIME_MS, notification
 
@@ -35,6 +41,15 @@ def test_a_failing_message_delays_only_its_own_alert():
     assert (status.error, status.failing_since_ms) == ("the HTTP status is 500", TIME_MS - 1)
     assert [attempt(outbox, 1000) for _ in range(3)] == [[FIRING], [RESOLVED], []]
     assert outbox.status(1000, TIME_MS).error == ""
+
+
+@pytest.mark.parametrize(("lasted_ms", "held_ms"), [(5000, 5000), (600_000, HOLD_MS_MAX)])
+def test_an_alertmanager_gets_time_to_forward_a_late_firing(lasted_ms, held_ms):
+    resolved = notification(status="resolved", at_ms=TIME_MS + lasted_ms)
+    outbox = outbox_with(FIRING, resolved)
+    attempt(outbox, 0)
+    assert outbox.take(4, held_ms - 1, holds=True) == []
+    assert outbox.take(4, held_ms, holds=True) == [resolved]
 
 
 def test_retries_take_turns_and_slow_down():
