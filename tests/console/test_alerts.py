@@ -1,0 +1,220 @@
+"""The Alerts page shows the state of rules, and manages rules and destinations."""
+
+import json
+import re
+import time
+from dataclasses import replace
+
+import pytest
+from playwright.sync_api import expect
+
+from millstream import Admin, AlertDestination, AlertRule, Producer
+from tests.console.pages import (
+    button,
+    definition,
+    field,
+    heading,
+    lines,
+    link,
+    open_dialog,
+    rows,
+    sign_in,
+    submit,
+)
+from tests.fakes.webhook import Webhook
+from tests.security.secured import acl, secured_cluster
+from tests.waiting import wait_until
+
+TOPIC = "logs.shop"
+MARKUP = "/<b>cart</b>"
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    config = {"console.enable": True, "alerts.interval.ms": 1000}
+    with secured_cluster(tmp_path_factory.mktemp("keys"), 1, config) as secured:
+        yield secured
+
+
+@pytest.fixture(scope="module")
+def webhook():
+    with Webhook() as webhook:
+        webhook.status = lambda body: 503 if body.get("rule") == "errors" else 200
+        yield webhook
+
+
+@pytest.fixture(scope="module")
+def admin(secured, webhook):
+    """Its rule ``errors`` fires for two paths, and cannot deliver its notifications."""
+    secured.create_topic(TOPIC)
+    client = {"bootstrap_servers": secured.addresses[0], "token": secured.admin_token}
+    with Admin(**client) as admin, Producer(**client) as producer:
+        for hours in (3, 6):
+            line = json.dumps({"level": "warning", "message": "Slow", "ms": hours * 100})
+            producer.send_and_wait(TOPIC, line, timestamp_ms=int(time.time() - hours * 3600) * 1000)
+        rule = AlertRule(
+            "errors",
+            [TOPIC],
+            "level>=error",
+            above=0,
+            window_ms=3_600_000,
+            group_by=["path"],
+            destinations=["team"],
+        )
+        admin.apply_alerts([rule], [AlertDestination("team", "webhook", webhook.url)])
+        for path in ("/pay", MARKUP):
+            producer.send(TOPIC, json.dumps({"level": "error", "message": "Failed", "path": path}))
+        wait_until(lambda: len(webhook.requests) > 1)
+        yield admin
+
+
+@pytest.fixture
+def cluster(secured, admin):
+    return secured.cluster
+
+
+@pytest.fixture
+def enter(page, secured):
+    def enter(path, token=secured.admin_token):
+        page.goto(f"/#/{path}")
+        sign_in(page, token)
+
+    return enter
+
+
+def test_a_firing_rule_shows_its_groups_and_failed_deliveries_and_leads_to_its_lines(page, enter):
+    enter("alerts")
+    for text in ("Firing", f"path={MARKUP}", "the HTTP status is 503"):
+        expect(rows(page, "rules").first).to_contain_text(text)
+    expect(page.get_by_role("img", name="need attention")).to_be_visible()
+    link(page, "errors").click()
+    expect(page.get_by_role("alert")).to_contain_text("the HTTP status is 503")
+    link(rows(page, "groups"), f"path={MARKUP}").click()
+    expect(lines(page)).to_have_text([re.compile(MARKUP)])
+
+
+def test_the_history_links_to_a_sample_line(page, enter):
+    enter("alerts?tab=history")
+    link(rows(page, "events").filter(has_text="path=/pay"), "Sample 1").click()
+    expect(lines(page)).to_have_text([re.compile("/pay")])
+    expect(lines(page)).to_have_attribute("aria-expanded", "true")
+
+
+def test_the_link_of_a_notification_opens_its_lines(page, enter, webhook):
+    (sent, *_) = wait_until(
+        lambda: [sent for sent in webhook.requests if sent.body.get("group") == {"path": MARKUP}]
+    )
+    enter(sent.body["link"].partition("/#/")[2])
+    expect(lines(page)).to_have_text([re.compile(MARKUP)])
+
+
+def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin, webhook):
+    enter(f"logs?topics={TOPIC}&q=Slow&tab=chart&stat=max(ms)&by=level")
+    dialog = open_dialog(page, "Create an alert")
+    button(dialog, "Test against the past").click()
+    expect(dialog).to_contain_text(re.compile("would have fired 2 times.*highest value was 600"))
+    field(dialog, "Above").fill("450.5")
+    expect(dialog).not_to_contain_text("would have fired")
+    button(dialog, "Test against the past").click()
+    expect(rows(dialog, "firings")).to_have_count(1)
+    field(dialog, "Name").fill("slow")
+    field(dialog, "A new destination").check()
+    field(dialog, "URL").fill(webhook.url)
+    submit(dialog, "Create the rule")
+    expect(definition(page, "Condition")).to_have_text(
+        "max(ms) above 450.5 in 5 min, for each level"
+    )
+    rule = admin.describe_alert("slow").rule
+    assert (list(rule.topics), rule.query, list(rule.destinations)) == ([TOPIC], "Slow", ["team"])
+
+
+def test_the_dialog_explains_mistakes_and_does_not_replace_a_rule(page, enter, admin):
+    enter("alerts")
+    dialog = open_dialog(page, "Create a rule")
+    field(dialog, "Name").fill("fresh")
+    field(dialog, "Fire when").select_option(label="A new pattern appears")
+    mistakes = [
+        ("Within", "5", "needs a duration"),
+        ("Query", '"a', "quot"),
+        ("Name", "errors", "exists"),
+    ]
+    for label, wrong, message in mistakes:
+        right = field(dialog, label).input_value()
+        field(dialog, label).fill(wrong)
+        button(dialog, "Create the rule").click()
+        expect(dialog.get_by_role("alert")).to_contain_text(message)
+        field(dialog, label).fill(right)
+    submit(dialog, "Create the rule")
+    assert admin.describe_alert("fresh").rule.kind == "new_pattern"
+
+
+def test_a_rule_is_edited_muted_and_deleted(page, enter, admin):
+    options = {
+        "group_by": ["host"],
+        "baseline_ms": 5_400_000,
+        "labels": {"team": "a=b"},
+        "description": "One\nTwo",
+    }
+    admin.create_alert(
+        AlertRule("quiet", [TOPIC], "heart\nbeat", kind="silence", destinations=["team"], **options)
+    )
+    before = admin.describe_alert("quiet").rule
+    enter("alerts/quiet")
+    dialog = open_dialog(page, "Edit")
+    field(dialog, "Within").fill("1m30s")
+    submit(dialog, "Save the rule")
+    assert admin.describe_alert("quiet").rule == replace(before, window_ms=90_000)
+
+    field(open_dialog(page, "Mute"), "Reason").fill("planned maintenance")
+    submit(dialog, "Mute the rule")
+    expect(page.get_by_text(re.compile("is muted until .* Planned maintenance"))).to_be_visible()
+    submit(open_dialog(page, "Unmute"), "Unmute the rule")
+    assert admin.describe_alert("quiet").muted_until_ms is None
+
+    submit(open_dialog(page, "Delete"), "Delete the rule", confirm="quiet")
+    expect(heading(page, "Alerts")).to_be_visible()
+    page.go_back()
+    expect(heading(page, "There is no such rule")).to_be_visible()
+
+
+def test_a_rule_that_cannot_be_evaluated_says_why(page, enter, secured):
+    token = secured.token("leaver", ("READ", f"topic:{TOPIC}"))
+    with Admin(bootstrap_servers=secured.addresses[0], token=token) as owner:
+        owner.create_alert(AlertRule("orphan", [TOPIC], above=100))
+    secured.add_acls(acl("leaver", "READ", f"topic:{TOPIC}", deny=True))
+    enter("alerts?filter=orphan")
+    expect(rows(page, "rules")).to_contain_text(TOPIC)
+    expect(rows(page, "rules")).to_contain_text(re.compile("Failing|Unknown"))
+
+
+def test_an_administrator_manages_a_destination_without_seeing_its_url_again(page, enter):
+    enter("alerts?tab=destinations")
+    with Webhook() as chat:
+        chat.status = lambda body: 200 if "text" in body else 400
+        dialog = open_dialog(page, "Add a destination")
+        field(dialog, "Name").fill("chat")
+        field(dialog, "URL").fill(chat.url)
+        submit(dialog, "Save the destination")
+        button(open_dialog(page, "Test chat"), "Send a test").click()
+        expect(dialog.get_by_role("alert")).to_contain_text("400; check the destination's kind")
+        button(dialog, "Cancel").click()
+        expect(field(open_dialog(page, "Edit chat"), "URL")).to_have_value("")
+        field(dialog, "Kind").select_option(label="Slack-compatible")
+        submit(dialog, "Save the destination")
+        submit(open_dialog(page, "Test chat"), "Send a test")
+        assert chat.accepted(text="Firing: millstream-test")
+    submit(open_dialog(page, "Delete chat"), "Delete the destination", confirm="chat")
+    expect(rows(page, "destinations")).to_have_count(1)
+
+
+def test_a_reader_cannot_change_destinations_or_the_rules_of_others(page, enter, secured):
+    enter("alerts?tab=destinations", secured.token("reader", ("READ", f"topic:{TOPIC}")))
+    expect(page.get_by_text("Only administrators can change destinations.")).to_be_visible()
+    expect(rows(page, "destinations").get_by_role("button")).to_have_count(0)
+    dialog = open_dialog(page, "Create a rule")
+    expect(field(dialog, "team")).to_be_visible()
+    expect(field(dialog, "A new destination")).to_have_count(0)
+    button(dialog, "Cancel").click()
+    link(page, "errors").click()
+    expect(heading(page, "Firing now")).to_be_visible()
+    expect(button(page, "Edit")).to_have_count(0)
