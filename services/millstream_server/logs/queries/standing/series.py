@@ -33,6 +33,10 @@ class Series:
         """Sentences that explain why the query may not count the lines that its author meant."""
         return [] if self.reader is None else self.reader.warnings()
 
+    def shows_mistake(self, warning: str) -> bool:
+        """True if a warning concerns the query, such as a misspelt field, and not some lines."""
+        return self.reader is not None and not self.reader.is_about_lines(warning)
+
     def window(self, end_ms: int) -> Window:
         """Return the window that ends at a multiple of the query's step."""
         return self._between(self.grid.window_start_ms(end_ms), end_ms)

@@ -83,6 +83,10 @@ class Reader:
             )
         return warnings
 
+    def is_about_lines(self, warning: str) -> bool:
+        """True for a warning of the scans, which shows no mistake in the query."""
+        return warning in self._warnings
+
     def warn(self, text: str, last_ms: int) -> None:
         """Keep a warning about lines up to a time."""
         if text in self._warnings or len(self._warnings) < _WARNINGS_MAX:
