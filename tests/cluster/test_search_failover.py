@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from millstream import Admin, NewTopic, Producer, Search, SearchHit, search
+from millstream import Admin, NewTopic, Producer, Search, SearchHit, search, search_patterns
 from millstream_server.local_cluster.plan import NodePlan
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer, partitions, wait_in_sync
@@ -79,6 +79,17 @@ def test_a_search_returns_every_hit_once_and_in_order(cluster: LocalCluster, vic
     assert numbers == sorted(range(STORED), reverse=newest_first)[:limit]
     if victim == "serving broker":
         assert serving(cluster, found) != before
+
+
+def test_patterns_count_every_line_once_if_a_leader_is_killed(cluster: LocalCluster) -> None:
+    victims = [cluster.node_by_id(partitions(cluster)[0].leader_id or 0).name]
+    found = search_patterns(
+        TOPIC,
+        "stored",
+        on_progress=lambda _: victims and cluster.kill(victims.pop()),
+        bootstrap_servers=cluster.bootstrap_servers,
+    )
+    assert [pattern.count for pattern in found] == [STORED]
 
 
 def check_tail(
