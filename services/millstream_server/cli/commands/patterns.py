@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished, UsageError
+from millstream_server.cli.invocation.failures import EXIT_NO_HITS, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.logs.arguments import (
@@ -19,7 +19,6 @@ from millstream_server.cli.logs.arguments import (
     topics_of,
 )
 from millstream_server.cli.logs.rendering.local_time import describe_time
-from millstream_server.cli.logs.rendering.notes import no_hits
 from millstream_server.cli.logs.screen import Screen
 
 _FORMATS = ("text", "wide", "jsonl")
@@ -73,7 +72,7 @@ def patterns(
         millstream patterns @logs --since 1d --new-since 30m
     """
     from millstream import search_patterns
-    from millstream_server.cli.logs.hints import hints_after
+    from millstream_server.cli.logs.hints import conclude
     from millstream_server.cli.logs.rendering.json_lines import json_lines
     from millstream_server.cli.logs.rendering.patterns import pattern_object, pattern_rows
     from millstream_server.cli.logs.session import open_session
@@ -102,12 +101,8 @@ def patterns(
             screen.write(json_lines(pattern_object(pattern, found) for pattern in found))
         elif found:
             screen.write_rows(pattern_rows(found, screen.width, start_ms, is_wide=form == "wide"))
-    if not found and screen.is_terminal:
-        if session.hits and new_ms is not None:
-            screen.note(f"No pattern has appeared or risen sharply since {describe_time(new_ms)}.")
-        else:
-            screen.note(no_hits(session.topics, session.progress))
-    for hint in hints_after(session, query or ()):
-        screen.hint(hint)
-    if session.is_incomplete or not found:
-        raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
+    if session.hits and not found and new_ms is not None and screen.is_terminal:
+        screen.note(f"No pattern has appeared or risen sharply since {describe_time(new_ms)}.")
+    conclude(session, query or ())
+    if not found:
+        raise Finished(EXIT_NO_HITS)

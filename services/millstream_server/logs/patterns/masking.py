@@ -1,6 +1,7 @@
 """Replaces the parts of a message that look like values."""
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 
 from millstream_server.logs.patterns.vocabulary import states_outcome
@@ -45,16 +46,18 @@ _QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
 
 def masked(message: str) -> str:
     """Return a message as one printable line, with wildcards in place of its values."""
-    data = premasked(message)
+    [data] = premasked([message])
     if len(data) > _HEAD_BYTES + _TAIL_BYTES:
         data = data[:_HEAD_BYTES] + b"0 0" + data[-_TAIL_BYTES:]  # The cut words become values.
     return _cached(data) if len(data) <= _CACHED_BYTES_MAX else _masked(data)
 
 
-def premasked(message: str) -> bytes:
+def premasked(messages: Iterable[str]) -> list[bytes]:
     """Replace digits and hexadecimal IDs with zeros. This cheap first step determines the result of
     ``masked``, so it serves as the key of caches."""
-    return _HEX_ID.sub(b"0" * 8, message.encode("utf-8", "replace").translate(_ZEROS))
+    zeroed = [message.encode("utf-8", "replace").translate(_ZEROS) for message in messages]
+    distinct = {data: _HEX_ID.sub(b"0" * 8, data) for data in set(zeroed)}
+    return list(map(distinct.__getitem__, zeroed))
 
 
 def one_line(text: str) -> str:

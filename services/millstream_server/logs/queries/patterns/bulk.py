@@ -68,13 +68,11 @@ def _inputs(objects: Objects) -> Iterator[tuple[Hashable, Sequence[Hashable]]]:
     """Yield the origin and the values of each input other than those of the level."""
     yield from objects.places(_DETAILS)
     for key in filter(objects.keys.__contains__, MESSAGE_KEYS):
-        texts = objects.inputs(key)
-        if objects.types(key) != {str}:  # A ``Number`` equals the text that spells it.
-            texts = [text if type(text) is str else None for text in texts]
-        distinct: dict[Hashable, bytes] = {
-            text: premasked(text) for text in set(texts) if type(text) is str
-        }
-        yield key, list(map(distinct.get, texts))
+        texts = objects.values(key)
+        if objects.types(key) != {str}:
+            yield (key, "is text"), [type(text) is str for text in texts]
+            texts = [text if type(text) is str else "" for text in texts]
+        yield key, premasked(texts)
     for _, keys, row in KEYED_ROWS:
         if keys <= objects.keys:  # A possible wrapper equals no other line.
             members = zip(*map(objects.values, keys), strict=True)
