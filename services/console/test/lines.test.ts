@@ -64,3 +64,11 @@ test("a histogram that slides forgets only its oldest buckets", () => {
   buckets.slideTo(start + 70_000);
   expect(buckets.picture().series.map(({ name, total }) => [name, total])).toEqual([["info", 4]]);
 });
+
+test("a prefix is hidden wherever a query does not need it", () => {
+  const { fields } = jsonLineOf(
+    '{"attributes": {"http": {"route": "/"}, "level": 2, "extra": {"a": 1}}, "extra": {"b": 1}, "extra.c": 1}',
+  );
+  const names = ["http.route", "attributes.level", "extra.a", "b", "extra.c"];
+  expect(fields.map(({ name }) => name)).toEqual(names);
+});

@@ -1,7 +1,9 @@
 /** Writes records as text. */
 
+import { csvRow } from "../../text/csv";
 import { escaped } from "../../text/escapes";
 import { iso } from "../../text/times";
+import { cellText } from "./columns";
 import type { Line } from "./line";
 
 const HEX_WIDTH = 16;
@@ -51,6 +53,17 @@ export function jsonLine(line: Line): string {
     ...(headers.length ? { headers } : {}),
     leaderEpoch: line.leaderEpoch,
   });
+}
+
+/** Returns the header of a table of lines with these columns. */
+export function csvHeader(columns: readonly string[]): string[] {
+  return ["timestamp", ...new Set([...columns, "message", "exception"])];
+}
+
+export function csvLine(line: Line, header: readonly string[]): string {
+  // A line without a message would otherwise lose all its content.
+  const cell = (name: string) => cellText(line, name) || (name === "message" ? line.text : "");
+  return csvRow([iso(line.timestampMs), ...header.slice(1).map(cell)]);
 }
 
 export function textLine(line: Line): string {

@@ -14,6 +14,13 @@ export interface Field {
   searchable: boolean;
 }
 
+/** An exception. Its frame is the innermost one. */
+export interface Thrown {
+  type: string;
+  message: string;
+  frame: string;
+}
+
 /** Where a record is stored. */
 export interface Place {
   topic: string;
@@ -27,6 +34,11 @@ const COLOUR = new RegExp(schema.colour, "g");
 const MINOR = ["severity_number", "time", "user_agent", "referer", "stream"];
 /** The fields that the message of an access log already shows. */
 export const REQUEST_FIELDS = ["method", "path", "query", "protocol"];
+// A query treats these names specially, so `attributes.level` is not the same as `level`.
+const SPECIAL_NAME = /^(level|message|@topic|@pattern|)$/;
+// A row shows the exception itself instead of these fields.
+const EXCEPTION_FIELDS = ["exception", "exception.type", "exception.message"];
+const TRACEBACK_HEADING = /(\+ Exception Group )?Traceback \(most recent call last\):$/;
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
@@ -73,8 +85,15 @@ function flatten(name: string, value: unknown, depth: number, fields: Field[]): 
     return;
   }
   for (const [key, inner] of entries) {
+    const isBare =
+      !depth || (depth === 1 && schema.nested.includes(name) && !SPECIAL_NAME.test(key));
     // An array stands for each of its elements.
-    flatten(Array.isArray(value) ? name : depth ? `${name}.${key}` : key, inner, depth + 1, fields);
+    flatten(
+      Array.isArray(value) ? name : isBare ? key : `${name}.${key}`,
+      inner,
+      depth + 1,
+      fields,
+    );
   }
 }
 
@@ -82,6 +101,10 @@ function present(values: Record<string, string | undefined>): Field[] {
   return Object.entries(values).flatMap(([name, value]) =>
     value === undefined ? [] : { name, value, searchable: true },
   );
+}
+
+function thrown(type?: string, message = "", frame = ""): Thrown | undefined {
+  return type ? { type, message, frame } : undefined;
 }
 
 export function placeId({ topic, partition, offset }: Place): string {
@@ -186,6 +209,25 @@ export class Line implements Place {
     return text.slice(0, end);
   }
 
+  /** The message for a row, without a traceback that is part of it. */
+  get headline(): string {
+    const { message } = this;
+    if (!this.exception || (this.traceback && !message.includes(this.traceback.value ?? "")))
+      return message;
+    const [first = ""] = message.trimStart().split(/\r?\n/, 1);
+    return first.replace(TRACEBACK_HEADING, "").trimEnd();
+  }
+
+  /** In a chain, the exception that was raised last. */
+  get exception(): Thrown | undefined {
+    return thrown(this.core?.exceptionType, this.core?.exceptionMessage, this.core?.exceptionFrame);
+  }
+
+  /** The root cause of the exception, if it has one. */
+  get cause(): Thrown | undefined {
+    return thrown(this.core?.causeType, this.core?.causeMessage, this.core?.causeFrame);
+  }
+
   /** The service, or the topic if the line names none. */
   get source(): string {
     return this.core?.service || this.topic;
@@ -216,8 +258,10 @@ export class Line implements Place {
     };
     const repeatsMessage = ({ name, value }: Field) =>
       REQUEST_FIELDS.includes(name) && value && this.message.includes(value);
+    const hasException = this.exception !== undefined;
     return [...other, ...origin]
       .filter((field) => !repeatsMessage(field))
+      .filter(({ name }) => !(hasException && EXCEPTION_FIELDS.includes(name)))
       .sort((a, b) => rank(a) - rank(b));
   }
 }

@@ -13,6 +13,7 @@ import { decode, type Field, type Line } from "../model/line";
 import { canFilter, termFor } from "../model/query";
 import { periodParams } from "../model/spec";
 import { LineActionsContext } from "./actions";
+import { Cause } from "./exception";
 import { Highlighted } from "./highlighted";
 import { ValueView } from "./value_view";
 
@@ -98,6 +99,7 @@ function Fields({ line }: { line: Line }) {
   }
   return (
     <>
+      <Cause line={line} />
       <div className="field-lists">
         <FieldList title="Fields" fields={fields} matches={line.matches} />
         <FieldList title="Record" fields={record} matches={line.matches} />

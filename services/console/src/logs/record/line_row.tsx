@@ -7,9 +7,11 @@ import { DEFAULT_COLUMNS, hasName, shownCell } from "../model/columns";
 import type { Line } from "../model/line";
 import { nameInQuery, shownValue } from "../model/query";
 import { Details } from "./details";
+import { ExceptionInRow } from "./exception";
 import { Highlighted } from "./highlighted";
 
 const MESSAGE_LENGTH_MAX = 400;
+const EXCEPTION_LENGTH_MAX = 200;
 const VALUE_LENGTH_MAX = 80;
 const EXTRAS_MAX = 8;
 // A wrapped row shows this many times as much.
@@ -44,7 +46,8 @@ function Pair({ name, value, matches }: { name: string; value: string; matches: 
 export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop, ...layout }: Props) {
   const { columns = DEFAULT_COLUMNS, wraps } = layout;
   const factor = wraps ? WRAP_FACTOR : 1;
-  const { matches, message } = line;
+  const { matches, headline } = line;
+  const hasText = Boolean(headline || line.exception);
   const extras = line.extras.filter((field) => !columns.some((name) => hasName(field, name)));
   return (
     <>
@@ -73,9 +76,10 @@ export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop, ...layout
             />
           </span>
         ))}
-        <span className={message ? "message" : "message only-fields"}>
-          <Highlighted text={oneLine(message, MESSAGE_LENGTH_MAX * factor)} matches={matches} />
-          {!message && !line.extras.length && (
+        <span className={hasText ? "message" : "message only-fields"}>
+          <Highlighted text={oneLine(headline, MESSAGE_LENGTH_MAX * factor)} matches={matches} />
+          <ExceptionInRow line={line} lengthMax={EXCEPTION_LENGTH_MAX * factor} />
+          {!hasText && !line.extras.length && (
             <i>{line.value ? oneLine(line.text, VALUE_LENGTH_MAX) || "empty" : "null"}</i>
           )}
           {extras.slice(0, EXTRAS_MAX * factor).map(({ name, value = "null" }, index) => (

@@ -2,14 +2,17 @@
 
 import { useEffect, useState } from "react";
 import { search } from "../../api/clients";
+import { useRoute } from "../../route";
+import { csvFile } from "../../text/csv";
 import { count, counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
 import { saveFile } from "../../ui/export";
 import { Select, textOf } from "../../ui/fields";
 import { Notice } from "../../ui/states";
-import { jsonLine, textLine } from "../model/formats";
+import { csvHeader, csvLine, jsonLine, textLine } from "../model/formats";
 import type { Spec } from "../model/spec";
+import { viewOf } from "../model/view";
 import { linesOf, responses } from "../search/responses";
 
 const LINES_MAX = 100_000;
@@ -26,11 +29,20 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
   const [closing] = useState(() => new AbortController());
   useEffect(() => () => closing.abort(), [closing]);
   const [status, setStatus] = useState<{ tone: "info" | "warning"; text: string }>();
+  const header = csvHeader(viewOf(useRoute().params).columns);
 
   async function download(form: FormData) {
-    const isJson = textOf(form, "format") === "jsonl";
+    const format = textOf(form, "format");
+    const isCsv = format === "csv";
+    const write = format === "jsonl" ? jsonLine : textLine;
     const since = sinceMs === undefined ? "" : iso(sinceMs);
-    const request = { ...spec, since, newestFirst: true, limit: BigInt(LINES_MAX) };
+    const request = {
+      ...spec,
+      since,
+      newestFirst: true,
+      limit: BigInt(LINES_MAX),
+      interpret: isCsv,
+    };
     const texts: string[] = [];
     let characters = 0;
     let omission = "";
@@ -38,7 +50,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
       setStatus({ tone: "warning", text: message });
     for await (const response of responses(search, request, closing.signal, waiting)) {
       for (const line of linesOf(response)) {
-        const text = `${isJson ? jsonLine(line) : textLine(line)}\n`;
+        const text = isCsv ? csvLine(line, header) : `${write(line)}\n`;
         characters += text.length;
         texts.push(text);
       }
@@ -51,7 +63,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
       }
     }
     if (closing.signal.aborted) return undefined;
-    saveFile(`millstream-logs.${isJson ? "jsonl" : "txt"}`, texts.reverse());
+    saveFile(`millstream-logs.${format}`, [isCsv ? csvFile([header]) : "", ...texts.reverse()]);
     const saved = `Downloaded ${counted(texts.length, "line")}.`;
     if (!omission) return saved;
     setStatus({ tone: "warning", text: `${saved} ${omission}` });
@@ -65,7 +77,8 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
         name="format"
         options={[
           ["jsonl", "JSON lines, with keys, headers and offsets"],
-          ["text", "Text"],
+          ["csv", "CSV, with the chosen columns"],
+          ["txt", "Text"],
         ]}
         hint={`The file has at most the newest ${count(LINES_MAX)} hits, sorted from old to new.`}
       />
