@@ -33,6 +33,14 @@ class Series:
         """Sentences that explain why the query may not count the lines that its author meant."""
         return [] if self.reader is None else self.reader.warnings()
 
+    @property
+    def rejection(self) -> str:
+        """Why a partition rejects new lines, or an empty string if all accept them."""
+        for partition in self.reader.coverage.cursors if self.reader else ():
+            if partition.log is not None and partition.log.rejection:
+                return f"{partition.name} rejects new lines: {partition.log.rejection}"
+        return ""
+
     def shows_mistake(self, warning: str) -> bool:
         """True if a warning concerns the query, such as a misspelt field, and not some lines."""
         return self.reader is not None and not self.reader.is_about_lines(warning)
