@@ -294,3 +294,30 @@ tests:
       - {eval_time: 4m, expr: *firing, exp_samples: []}
       - {eval_time: 9m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamCertificateExpires"}', value: 1}]}
       - {eval_time: 12m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamNoAlertEvaluator, but not without rules or during a failover
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_alert_rules{cluster="a",instance="one"}', values: "0x4 2x15"}
+      - {series: 'millstream_alert_evaluator{cluster="a",instance="one"}', values: "0x4 1 0x14"}
+      - {series: 'millstream_alert_evaluator{cluster="a",instance="two"}', values: "0x6 1 1 0x4 1x6"}
+    promql_expr_test:
+      - {eval_time: 4m, expr: *firing, exp_samples: []}
+      - {eval_time: 8m, expr: *firing, exp_samples: []}
+      - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamNoAlertEvaluator"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamAlertRuleFailing and MillstreamAlertDeliveryFailing, but not for a firing rule
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_alert_state{cluster="a",instance="one",rule="x",state="firing"}', values: "1x20"}
+      - {series: 'millstream_alert_state{cluster="a",instance="one",rule="y",state="failing"}', values: "1x7 0x12"}
+      - {series: 'millstream_alert_delivery_failing{cluster="a",instance="one",destination="z"}', values: "0x7 1x7 0x4"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamAlertRuleFailing"}', value: 1}]}
+      - {eval_time: 14m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamAlertDeliveryFailing"}', value: 1}]}
+      - {eval_time: 18m, expr: *firing, exp_samples: []}

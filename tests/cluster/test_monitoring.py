@@ -22,6 +22,7 @@ import yaml
 
 from millstream import (
     Admin,
+    AlertRule,
     Consumer,
     DiskFullError,
     MillstreamError,
@@ -37,6 +38,7 @@ from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
+from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
 
 CLUSTER_ID = "watched"
@@ -214,6 +216,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
     rules = hurried_rules()
     with (
         watched.ports,
+        Webhook() as webhook,
         mounted(disk),
         cluster,
         Prometheus(tmp_path / "prometheus", cluster.plan, rules) as prometheus,
@@ -228,11 +231,21 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             admin.create_topics([NewTopic(TRANSACTIONAL_TOPIC, 1, 2, {"min.insync.replicas": "2"})])
             with pytest.raises(MillstreamError):
                 admin.delete_records({TopicPartition(TOPIC, 0): 1 << 40})
+            webhook.status = 503
+            admin.create_alert(AlertRule("lines", [TOPIC], above=0), webhook=webhook.url)
+            admin.alter_configs({"__alert_state": {"min.insync.replicas": "2"}})
+            admin.create_topics([NewTopic("deleted", 1, 2)])
+            admin.create_alert(AlertRule("orphan", ["deleted"], above=0))
             with watched.traffic(), watched.transaction():
                 check_panels(prometheus, admin)
                 seen |= prometheus.wait_firing("TransactionOpen")
             admin.create_topics([NewTopic("single", 1, 1)])
-            seen |= prometheus.wait_firing("LowRedundancy")
+            admin.delete_topics(["deleted"])
+            seen |= prometheus.wait_firing(
+                "LowRedundancy", "AlertRuleFailing", "AlertDeliveryFailing"
+            )
+            webhook.status = 200
+            admin.delete_alert("orphan")
             admin.delete_topics(["single"])
         wait_overview(viewer, "Healthy", "None")
         seen |= prometheus.wait_firing("CertificateExpires")
@@ -296,6 +309,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             )
             cluster.kill("broker-1")
         seen |= prometheus.wait_firing("TransactionMarkersStuck")
+        seen |= prometheus.wait_firing("NoAlertEvaluator")
         cluster.kill("broker-2")
         cluster.kill("coordinator-1")
         cluster.restart("coordinator-1")

@@ -2,7 +2,7 @@
 
 from grafana_foundation_sdk.models import dashboard as model
 
-from dashboards import groups, health, layout, links, nodes, style, topics, transactions
+from dashboards import alerts, groups, health, layout, links, nodes, style, topics, transactions
 from dashboards.layout import Line
 from dashboards.panels import Panel, graph
 from dashboards.promql import CLUSTER, TOP, by, metric, per_node, quantile, rate, top_rates
@@ -271,6 +271,8 @@ def build() -> model.Dashboard:
             Line([groups.summary()]),
             "Transactions",
             Line(transactions.graphs()),
+            "Alerts on log lines",
+            Line(alerts.graphs()),
             "Disks",
             Line(_disks()),
             Line(_disk_outlook()),

@@ -10,7 +10,15 @@ import grpc
 from prometheus_client.parser import text_string_to_metric_families
 
 import millstream
-from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer
+from millstream import (
+    Admin,
+    AlertDestination,
+    AlertRule,
+    Consumer,
+    MillstreamError,
+    NewTopic,
+    Producer,
+)
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
@@ -90,22 +98,27 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def hold_a_transaction(folder: Path) -> tuple[str, str]:
-    """Return the role and the metrics of a broker with an open transaction. The other cluster stays
-    at an old metadata version, so it has no transactions."""
-    settings = {"offsets.topic.num.partitions": 1}
+    """Return the role and the metrics of a broker with an open transaction and an alert rule. The
+    other cluster stays at an old metadata version, so it has neither."""
+    settings = {"offsets.topic.num.partitions": 1, "alerts.interval.ms": 200}
     with LocalCluster.create(
         folder / "transactions", metadata=1, brokers=1, coordinators=1, config=settings
     ) as cluster:
         cluster.start()
         servers = cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers) as admin:
-            admin.create_topics([NewTopic("logs", 1)])
+            admin.create_topics([NewTopic("logs", 1), NewTopic("empty", 1)])
+            unused = AlertDestination("unused", "webhook", f"http://{servers}")
+            admin.apply_alerts([AlertRule("lines", ["empty"], above=0)], [unused])
         with (
             Producer(bootstrap_servers=servers, transactional_id="reference") as producer,
             producer.transaction(),
         ):
             producer.send_and_wait("logs", b"line")
-            return "broker", scrape(cluster.node("broker-1").admin_port)
+            port = cluster.node("broker-1").admin_port
+            return "broker", wait_until(
+                lambda: "alert_value{" in (text := scrape(port)) and text, "the rule's value"
+            )
 
 
 def call_as_a_node(address: str, client: dict[str, str]) -> None:

@@ -42,7 +42,7 @@ class NewPattern(Condition):
         known = [
             (key, group)
             for key, group in _by_first_line(baseline)
-            if key in self._seen or self._is_old(group)
+            if key in self._seen or group.first_ms < max(state.floor_ms, self._late_ms())
         ]
         marks: set[int] = set()
         for _, group in known:
@@ -61,7 +61,7 @@ class NewPattern(Condition):
         state, verdict = self._state, Verdict()
         for judged in (*earlier, window):
             if not self._seen.issuperset(judged.groups):
-                self._discover(values, judged, verdict)
+                self._discover(values, judged, window, verdict)
         for key, alert in state.alerts.items():
             alert.count = alert.value = window.groups[key].count if key in window.groups else 0
             age_ms = window.end_ms - alert.since_ms
@@ -71,24 +71,24 @@ class NewPattern(Condition):
         verdict.value = len(state.alerts) + len(verdict.fired) - len(verdict.resolved)
         return verdict
 
-    def _discover(self, values: Values, window: Window, verdict: Verdict) -> None:
+    def _discover(self, values: Values, window: Window, latest: Window, verdict: Verdict) -> None:
         state = self._state
         for key, group in _by_first_line(window):
             if key in self._seen:
                 continue
-            signature = _signature_in(group)
+            signature, newest = _signature_in(group), latest.groups.get(key, group)
             recognition = recognize(signature, self._marks)
             self._seen.add(key)
             self._marks.update(recognition.marks)
             has_fired = key in state.alerts or group.first_ms < state.covered_ms.get(key, 0)
-            if recognition.is_new and not has_fired and not self._is_old(group):
+            is_current = group.first_ms >= state.floor_ms and newest.last_ms >= self._late_ms()
+            if recognition.is_new and is_current and not has_fired:
                 verdict.fired[key] = alert_for(values, window, key, key)
                 self.signatures[key] = signature
 
-    def _is_old(self, group: Group) -> bool:
-        """True if a pattern precedes the rule, has been decided already, or was imported."""
-        state = self._state
-        return group.first_ms < max(state.floor_ms, state.evaluated_ms - LATE_MS - self._step_ms)
+    def _late_ms(self) -> int:
+        """An earlier line has been decided already, or was imported."""
+        return self._state.evaluated_ms - LATE_MS - self._step_ms
 
 
 def _by_first_line(window: Window) -> list[tuple[Key, Group]]:

@@ -64,7 +64,7 @@ class Silence(Condition):
                 state.delayed ^= {key}
                 verdict.has_changed = True
             if (alert := state.alerts.get(key)) is not None:
-                if last.time_ms > alert.last_line_ms and last.time_ms >= windows[-1].start_ms:
+                if count or last.time_ms > max(alert.last_line_ms, windows[-1].start_ms - 1):
                     alert.count = alert.value = count
                     verdict.resolved[key] = end_ms
             elif window.is_complete and not count and self._is_silent(key, last, end_ms):

@@ -22,8 +22,11 @@ def firing_of(rule: Rule, alert: Alert, signatures: Signatures) -> pb.AlertFirin
     return pb.AlertFiring(group=group, value=alert.value or 0, since_ms=alert.since_ms, query=query)
 
 
-def status_of(machine: RuleMachine, warnings: Sequence[str], listed_max: int) -> pb.AlertStatus:
-    """Describe a rule with its worst groups. It is OK only if there is evidence for that."""
+def status_of(
+    machine: RuleMachine, warnings: Sequence[str], listed_max: int, *, is_doubtful: bool
+) -> pb.AlertStatus:
+    """Describe a rule with its worst groups. It is OK only if there is evidence for that.
+    ``is_doubtful`` says that a warning shows a probable mistake in the rule."""
     state, alerts = machine.state, machine.state.alerts.values()
     worst = nlargest(listed_max, alerts, key=lambda alert: alert.value or 0)
     status = pb.AlertStatus(
@@ -43,8 +46,8 @@ def status_of(machine: RuleMachine, warnings: Sequence[str], listed_max: int) ->
         status.since_ms = min(alert.since_ms for alert in alerts)
     elif machine.gap is not None or not machine.has_decided:
         status.error = status.error or "the rule has not been evaluated yet"
-    elif warnings and not state.has_matched:
-        status.error = "no line has matched yet, and the rule may have a mistake"
+    elif is_doubtful and not state.has_matched:
+        status.error = "no line has given the rule a value yet, and it may have a mistake"
     elif state.expected == {}:
         status.error = "no group has logged yet, so none can fall silent"
     else:

@@ -27,7 +27,7 @@ class Threshold(Condition):
         for key, alert in verdict.fired.items():
             self._hold(alert, newest_ms[key], window.end_ms)
         for key, alert in state.alerts.items():
-            exceeded_ms = alert.late_ms or state.evaluated_ms
+            exceeded_ms = alert.late_ms or max(state.evaluated_ms, alert.since_ms)
             if newest_ms.get(key, 0) > exceeded_ms:
                 verdict.has_changed |= self._hold(alert, newest_ms[key], window.end_ms)
             elif window.is_complete and window.end_ms > max(alert.hold_ms, alert.since_ms):

@@ -3,6 +3,7 @@
 import asyncio
 
 from millstream.v1 import alert_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import Rule, rule_of
@@ -12,7 +13,9 @@ from millstream_server.logs.queries.standing.service import past_series
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_duration
 
-_WINDOWS_MAX = 20_000
+_USUAL_WINDOWS = 20_000
+_WINDOWS_MAX = 216_000
+_SLICE_S = 0.002
 _STEPS_PER_WINDOW = 60
 _FIRINGS_MAX = 1000
 
@@ -35,25 +38,30 @@ async def backtest(
         since_ms=period.start, until_ms=period.stop, step_ms=step_ms
     )
     report = _Report(machine, response)
+    loop = asyncio.get_running_loop()
+    pause_s = loop.time() + _SLICE_S
     for _ in machine.advance(series, last_ms):
         report.update()
-        await asyncio.sleep(0)
+        if loop.time() >= pause_s:
+            await asyncio.sleep(0)
+            pause_s = loop.time() + _SLICE_S
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
-    if step_ms > rule.window_ms:
-        response.warnings.append(
-            f"The test is approximate, because it evaluated the rule only every "
-            f"{format_duration(step_ms)}. Test a shorter period."
-        )
     return response
 
 
 def _step_ms(rule: Rule, period: range) -> int:
-    live_ms = rule.step_ms(period.step)
-    wanted_ms = max(
-        rule.window_ms // _STEPS_PER_WINDOW, (period.stop - period.start) // _WINDOWS_MAX
-    )
-    return max(1, -(-wanted_ms // live_ms)) * live_ms
+    """Return a multiple of the live step, at which the windows still overlap."""
+    live_ms, length_ms = rule.step_ms(period.step), period.stop - period.start
+    wanted_ms = max(rule.window_ms // _STEPS_PER_WINDOW, length_ms // _USUAL_WINDOWS)
+    step_ms = max(1, min(wanted_ms, rule.window_ms // 2) // live_ms) * live_ms
+    if length_ms > step_ms * _WINDOWS_MAX:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"since: a rule with a window of {format_duration(rule.window_ms)} can be tested for "
+            f"at most {format_duration(step_ms * _WINDOWS_MAX)} at a time",
+        )
+    return step_ms
 
 
 class _Report:

@@ -5,9 +5,11 @@ from collections.abc import Callable
 
 import structlog
 
+from millstream.v1.alert_service_pb2 import AlertStatus
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.decisions.machine import RuleMachine
+from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import owner_caller
 from millstream_server.logs.queries.scope import Scope
@@ -19,6 +21,7 @@ from millstream_server.runtime.rpc.access import TOPIC
 _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
 _READ_S = 3.0
+_RELOOK_MS = 400
 
 
 class RuleRunner:
@@ -42,10 +45,12 @@ class RuleRunner:
         self._image: Image | None = None
         self._has_logged_error = False
 
-    @property
-    def warnings(self) -> list[str]:
-        """The probable mistakes in the rule."""
-        return [] if self._series is None else self._series.warnings
+    def status(self, listed_max: int) -> AlertStatus:
+        """Describe the rule, with at most this many groups."""
+        series = self._series
+        warnings = [] if series is None else series.warnings
+        is_doubtful = series is not None and any(map(series.shows_mistake, warnings))
+        return status_of(self.machine, warnings, listed_max, is_doubtful=is_doubtful)
 
     def tick(
         self, tasks: asyncio.TaskGroup, now_ms: int, up_since_ms: int, *, is_held: bool
@@ -82,8 +87,20 @@ class RuleRunner:
         return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
 
     async def _evaluate(self, series: Series, now_ms: int) -> None:
+        await self._queries.settled(self.machine.state.rule.rule_id, _READ_S)
+        await self._decide(series, now_ms)
+        # Older windows and baselines load last, and need not wait for the next tick.
+        interval_ms = self._context.config.interval_ms
+        last_ms = now_ms - now_ms % interval_ms + interval_ms - 2 * _RELOOK_MS
+        while self._is_loading() and now_ms <= self._context.clock.wall_ms() < last_ms:
+            await asyncio.sleep(_RELOOK_MS / 1000)
+            await self._decide(series, now_ms)
+
+    def _is_loading(self) -> bool:
+        return self.machine.gap is not None and self.machine.gap.kind == "loading"
+
+    async def _decide(self, series: Series, now_ms: int) -> None:
         machine, rule = self.machine, self.machine.state.rule
-        await self._queries.settled(rule.rule_id, _READ_S)
         try:
             for _ in machine.advance(series, now_ms):
                 await asyncio.sleep(0)

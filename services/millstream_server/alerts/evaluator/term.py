@@ -11,7 +11,6 @@ from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
 from millstream_server.alerts.decisions.rule import rule_of
-from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import Publisher
@@ -94,7 +93,7 @@ class Term:
         listed_max = min(_LISTED_MAX, _ALL_LISTED_MAX // max(1, firing_count))
         for rule_id, runner in self._runners.items():
             rule = runner.machine.state.rule
-            status = status_of(runner.machine, runner.warnings, listed_max)
+            status = runner.status(listed_max)
             failed = (f"{name}: {errors[name]}" for name in rule.destinations if name in errors)
             status.delivery_error = "; ".join(failed)
             response.rules[rule_id].updated_ms = rule.updated_ms

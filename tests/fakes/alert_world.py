@@ -1,0 +1,129 @@
+"""Runs the evaluator's decisions over lines in memory, with a simulated clock and state topic."""
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from millstream.v1.alert_service_pb2 import AlertState
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.status import status_of
+from millstream_server.alerts.storage.history_lines import history_line
+from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.logs.patterns.novelty import pattern_id
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.logs.queries.standing.model import Group, LineRef, Window
+
+START_MS = 1_800_000_000_000
+STEP_MS = 5000
+
+
+class Crash(Exception):
+    """The evaluator was killed."""
+
+
+class Sent(NamedTuple):
+    status: str
+    #: The labels of a group, or else the alert's role.
+    subject: str
+    #: Seconds since the start.
+    time_s: int
+    destination: str
+    id: str
+
+
+class World:
+    """One rule, which is created at second 0. Also implements ``Values``."""
+
+    def __init__(self, kind="threshold", **fields):
+        defaults = {"window_ms": 30_000, "destinations": ("hook",), "topics": ("logs.*",)}
+        self.rule = Rule(rule_id="1", name="r", kind=kind, updated_ms=START_MS, **defaults | fields)
+        self.now_ms, self.up_since_ms = START_MS, 0
+        self.readable, self.existing = {"logs.a", "logs.b"}, {"logs.a", "logs.b"}
+        self.lines, self.gaps = [], ()
+        self.stored, self.sent, self.history = [], [], []
+        self.ledger = Ledger(STEP_MS)
+        #: Called before each step that has an effect. It may raise ``Crash``.
+        self.before_step = lambda: None
+
+    def log(self, time_s, *labels, count=1, late_s=0):
+        time_ms, key = START_MS + time_s * 1000, labels
+        if self.rule.kind == "new_pattern":
+            labels = ("ERROR", *labels)
+            key = (pattern_id(Signature(*labels)),)
+        self.lines += [(time_ms, time_ms + late_s * 1000, key, labels)] * count
+
+    def window(self, end_ms, baseline_ms=0):
+        start_ms, found = end_ms - self.rule.window_ms - baseline_ms, defaultdict(list)
+        for time_ms, arrival_ms, key, labels in self.lines:
+            if start_ms <= time_ms < end_ms and arrival_ms <= self.now_ms:
+                found[key, labels].append(time_ms)
+        groups = {
+            key: Group(labels, len(times), float(len(times)), min(times), max(times))
+            for (key, labels), times in found.items()
+        }
+        return Window(start_ms, end_ms, groups, self.gaps)
+
+    def lookback(self, end_ms):
+        return self.window(end_ms, self.rule.baseline_ms)
+
+    def newest_lines(self, window, key):
+        return [LineRef(window.groups[key].last_ms, "logs.a", bytes(16), 0, 7)]
+
+    def edit(self, **fields):
+        self.rule = replace(self.rule, updated_ms=self.now_ms, **fields)
+
+    def mute(self, until_s):
+        self.rule = replace(self.rule, muted_until_ms=START_MS + until_s * 1000)
+
+    def run(self, until_s):
+        """Tick until a time, and return the status, subject and time of the new notifications."""
+        before = len(self.sent)
+        while self.now_ms < START_MS + until_s * 1000:
+            self.now_ms += STEP_MS
+            self.decide()
+            self.publish()
+        return [sent[:3] for sent in self.sent[before:]]
+
+    def fail_over(self, after_s=0, *, compacts=False):
+        if compacts:
+            newest = dict(self.stored)
+            keys = reversed(dict.fromkeys(key for key, _ in reversed(self.stored)))
+            self.stored = [(key, newest[key]) for key in keys if newest[key] is not None]
+        self.now_ms += after_s * 1000
+        self.ledger = Ledger(STEP_MS)
+        self.ledger.restore(self.stored)
+
+    def decide(self):
+        self.ledger.follow(filter(None, [self.rule]), self.now_ms)
+        for machine in self.ledger.machines.values():
+            machine.resume(self.now_ms, self.up_since_ms)
+            machine.check_topics(self.readable, self.existing, self.now_ms)
+            for _ in machine.advance(self, self.now_ms):
+                if machine.events:
+                    self._store()
+        self._store()
+
+    def publish(self):
+        for number, event in sorted(self.ledger.events.items()):
+            subject = "/".join(event.alert.labels) or event.alert.role
+            time_s = (event.time_ms - START_MS) // 1000
+            for name in event.destinations:
+                self.before_step()
+                self.sent.append(Sent(event.status, subject, time_s, name, event.id))
+                self.ledger.note_delivery(number, name)
+            if event.needs_history:
+                self.before_step()
+                self.history.append(history_line(event))
+                self.ledger.note_in_history(number)
+        self._store()
+
+    def state(self, *, is_doubtful=False):
+        [machine] = self.ledger.machines.values()
+        status = status_of(machine, [], 10, is_doubtful=is_doubtful)
+        return AlertState.Name(status.state).removeprefix("ALERT_STATE_")
+
+    def _store(self):
+        for batch in self.ledger.take_write().batches:
+            self.before_step()
+            self.stored += batch

@@ -1,0 +1,103 @@
+"""Mutes, edits, failures and the limit on notifications."""
+
+from collections import Counter
+
+import pytest
+
+from millstream_server.alerts.decisions.announcer import ANNOUNCED_MAX
+from millstream_server.alerts.storage.history_lines import event_in
+from tests.fakes.alert_world import World
+
+
+@pytest.fixture
+def firing():
+    world = World(window_ms=100_000)
+    world.log(1, count=5)
+    assert world.run(10) == [("firing", "group", 5)]
+    return world
+
+
+def test_only_an_alert_that_outlasts_its_mute_notifies():
+    world = World(group_by=("service",))
+    world.mute(60)
+    world.log(1, "mail")
+    world.log(41, "shop")
+    assert world.run(100) == [("firing", "shop", 60), ("resolved", "shop", 75)]
+    assert [event_in(line).muted for line in world.history] == [True] * 3 + [False] * 2
+
+
+def test_a_mute_does_not_withhold_the_resolution_of_a_notified_alert(firing):
+    firing.mute(500)
+    assert firing.run(200) == [("resolved", "group", 105)]
+
+
+def test_a_deletion_during_a_failover_resolves_and_leaves_no_state(firing):
+    firing.rule = None
+    firing.fail_over()
+    assert firing.run(20) == [("resolved", "group", 15)]
+    firing.fail_over(compacts=True)
+    assert [key for key, _ in firing.stored] == [b"checkpoint"]
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ({"description": "text"}, []),
+        ({"above": 4}, []),
+        ({"above": 5}, ["resolved hook"]),
+        ({"query": "x"}, ["resolved hook", "firing hook"]),
+        ({"labels": {"team": "a"}}, ["resolved hook", "firing hook"]),
+        ({"destinations": ("hook", "chat")}, ["firing chat"]),
+        ({"destinations": ("chat",)}, ["resolved hook", "firing chat"]),
+    ],
+)
+def test_an_edit_notifies_only_the_destinations_that_it_concerns(firing, change, expected):
+    firing.edit(**change)
+    firing.run(50)
+    assert [f"{sent.status} {sent.destination}" for sent in firing.sent[1:]] == expected
+    assert len({sent.id for sent in firing.sent}) == len(firing.sent)
+
+
+def test_a_forbidden_topic_fails_the_rule_and_resolves_nothing(firing):
+    firing.readable.remove("logs.b")
+    firing.fail_over()
+    assert (firing.run(500), firing.state()) == ([("firing", "failure", 15)], "FAILING")
+    firing.readable.add("logs.b")
+    assert firing.run(510) == [("resolved", "group", 505), ("resolved", "failure", 505)]
+
+
+def test_a_deleted_topic_of_a_pattern_fails_the_rule_for_a_while():
+    world = World()
+    world.run(10)
+    world.readable = world.existing = {"logs.a"}
+    assert world.run(100) == [("firing", "failure", 15), ("resolved", "failure", 75)]
+
+
+def test_a_doubtful_rule_is_not_ok_before_its_first_match():
+    world = World(above=5)
+    world.log(11)
+    world.run(10)
+    assert world.state(is_doubtful=True) == "UNKNOWN"
+    world.run(100)
+    assert world.state(is_doubtful=True) == "OK"
+
+
+def test_thousands_of_groups_share_a_notification_and_are_all_in_the_history():
+    world = World(group_by=("user",), window_ms=5000)
+    for user in range(2000):
+        world.log(1, f"u{user}")
+    world.log(1, "worst", count=2)
+    sent = world.run(15)
+    assert Counter(status for status, *_ in sent) == dict.fromkeys(
+        ("firing", "resolved"), ANNOUNCED_MAX + 1
+    )
+    assert sent[0] == ("firing", "worst", 5)
+    assert len(world.history) == 2 * 2002
+    assert event_in(world.history[2001]).message.startswith("Also firing for 1,981 more groups")
+
+
+def test_groups_that_exceed_the_state_fail_the_rule():
+    world = World(group_by=("user",))
+    for user in range(1500):
+        world.log(1, f"{user:01000}")
+    assert ("firing", "failure", 5) in world.run(5)

@@ -1,0 +1,170 @@
+"""Rules on real brokers: imports, mistakes, backtests, health and failovers."""
+
+import json
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from itertools import count
+
+import pytest
+
+from millstream import Admin, AlertRule, InvalidRequestError, NewTopic, Producer
+from millstream.testing import Cluster
+from millstream_server.alerts.evaluator import term
+from millstream_server.runtime.text.time_formats import format_timestamp
+from tests.fakes.webhook import Webhook
+from tests.waiting import wait_until
+
+HOUR_MS = 3_600_000
+NUMBERS = count()
+
+
+def now_ms():
+    return int(time.time() * 1000)
+
+
+class Site:
+    """A topic and a webhook of one test."""
+
+    def __init__(self, cluster, admin, producer, webhook):
+        self.cluster, self.admin, self.producer, self.webhook = cluster, admin, producer, webhook
+        self.topic = f"logs.{next(NUMBERS)}.app"
+        admin.create_topics([NewTopic(self.topic, 1)])
+
+    def rule(self, name, query="", **fields):
+        return AlertRule(name, [f"{self.topic}*"], query, **fields)
+
+    def create(self, name, query="", **fields):
+        self.admin.create_alert(self.rule(name, query, **fields), webhook=self.webhook.url)
+        self.evaluated(name)
+
+    def log(self, time_ms=None, **fields):
+        line = json.dumps({"level": "error", "message": "It failed", **fields}).encode()
+        self.producer.send_and_wait(self.topic, line, timestamp_ms=time_ms)
+
+    def evaluated(self, name, ahead_ms=0):
+        time_ms = now_ms() + ahead_ms
+        return wait_until(
+            lambda: ((info := self.admin.describe_alert(name)).evaluated_ms or 0) > time_ms and info
+        )
+
+    def received(self, **wanted):
+        return wait_until(lambda: self.webhook.accepted(**wanted), str(wanted))[0].body
+
+    def finding(self, code):
+        findings = self.admin.describe_health().findings
+        return "; ".join(finding.text for finding in findings if finding.code == code)
+
+
+@contextmanager
+def site_on(cluster):
+    with (
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+        Producer(bootstrap_servers=cluster.bootstrap_servers) as producer,
+        Webhook() as webhook,
+    ):
+        yield Site(cluster, admin, producer, webhook)
+        for alert in admin.list_alerts():
+            admin.delete_alert(alert.name)
+        for destination in admin.list_alert_destinations():
+            admin.delete_alert_destination(destination.name)
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(alerts_interval_ms=250, console_url="https://logs.example.com/") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def site(cluster):
+    with site_on(cluster) as site:
+        yield site
+
+
+def test_importing_an_old_file_pages_nobody(site, tmp_path):
+    site.create("errors", above=0)
+    site.create("quiet", kind="silence", group_by=["service"], window_ms=1000)
+    site.create("novel", kind="new_pattern")
+    line = {"time": format_timestamp(now_ms() - HOUR_MS), "level": "error", "service": "old"}
+    path = tmp_path / "old.log"
+    path.write_text(json.dumps({**line, "message": "Disk is full"}) + "\n")
+    program = [sys.executable, "-m", "millstream_server.cli"]
+    servers = ["--bootstrap-servers", site.cluster.bootstrap_servers]
+    subprocess.run([*program, "produce", site.topic, "-f", path, *servers], check=True)
+    site.log(now_ms() - HOUR_MS, service="shipped")
+    assert not site.evaluated("quiet", 1500).firing
+    assert [site.evaluated(name).state for name in ("errors", "novel")] == ["ok", "ok"]
+    assert not site.finding("ALERT_RULES_DOUBTFUL")
+    assert not site.webhook.requests
+
+    site.log(service="shop", message="Checkout of order 17 failed")
+    assert site.received(rule="quiet")["group"] == {"service": "shop"}
+    novel = site.received(rule="novel")
+    assert novel["pattern"] == "Checkout of order <*> failed"
+    assert novel["link"].startswith("https://logs.example.com/#/logs?")
+    [event] = wait_until(lambda: site.admin.list_alert_history("novel"))
+    assert (event.id, [sample.offset for sample in event.samples]) == (novel["id"], [2])
+    assert "Checkout" not in repr(event)
+
+
+def test_a_misspelt_field_is_not_ok(site):
+    for _ in range(20):
+        site.log(service="shop")
+    site.create("typo", "servce=shop", above=0)
+    info = site.evaluated("typo")
+    assert info.state == "unknown"
+    assert "Did you mean service?" in info.warnings[0]
+    assert "(typo)" in site.finding("ALERT_RULES_DOUBTFUL")
+
+
+def test_a_deleted_topic_of_a_pattern_notifies(site):
+    site.admin.create_topics([NewTopic(f"{site.topic}2", 1)])
+    site.create("orphan", above=0)
+    site.admin.delete_topics([f"{site.topic}2"])
+    assert f"{site.topic}2 was deleted" in site.received(kind="error", status="firing")["summary"]
+    assert "(orphan)" in site.finding("ALERT_RULES_FAILING")
+
+
+def test_a_backtest_finds_the_firings_of_every_kind(site):
+    until_ms = now_ms()
+    for hours, message in ((5, "Disk is full"), (3, "Disk is full"), (1, "Connection refused")):
+        site.log(until_ms - hours * HOUR_MS, message=message, ms=hours)
+
+    def hours_ago(**fields):
+        result = site.admin.test_alert(site.rule("past", **fields), since="4h")
+        assert not result.warnings
+        return [round((until_ms - firing.since_ms) / HOUR_MS) for firing in result.firings]
+
+    assert hours_ago(above=0) == hours_ago(above=0, window_ms=2000) == [3, 1]
+    assert hours_ago(above=2, statistic="avg(ms)") == [3]
+    assert hours_ago(kind="silence") == [4, 3, 1]
+    assert hours_ago(kind="new_pattern") == [1]
+    with pytest.raises(InvalidRequestError, match="can be tested for at most"):
+        site.admin.test_alert(site.rule("past", above=0, window_ms=1000), since="300d")
+
+
+def test_a_successor_repeats_a_delivery_reports_a_stall_and_replays_it(monkeypatch):
+    with Cluster(3, alerts_interval_ms=250) as cluster, site_on(cluster) as site:
+        site.create("lasting", "first", above=0, window_ms=HOUR_MS)
+        site.create("burst", "second", above=0, window_ms=1000)
+        site.webhook.status = 503
+        site.log(message="first")
+        assert "503" in wait_until(lambda: site.finding("ALERT_DELIVERY_FAILING"))
+        cluster.kill_leader("__alert_state")
+        site.webhook.status = 200
+        repeated = site.received(rule="lasting")
+        assert repeated["id"] == site.webhook.requests[0].body["id"]
+
+        monkeypatch.setattr(term, "_STALL_MS", 0)
+        site.admin.alter_configs({"__alert_state": {"min.insync.replicas": "3"}})
+        site.received(rule="millstream:evaluator", status="firing")
+        wait_until(lambda: "min.insync.replicas" in site.finding("NO_ALERT_EVALUATOR"))
+        site.log(message="second")
+        assert site.admin.describe_alert("burst").state == "unknown"
+        site.admin.alter_configs({"__alert_state": {"min.insync.replicas": "2"}})
+        site.received(rule="millstream:evaluator", status="resolved")
+        site.received(rule="burst", status="resolved")
+        assert site.webhook.accepted(rule="burst", status="firing")
+        wait_until(lambda: len(site.admin.list_alert_history("burst")) >= 2)

@@ -1,0 +1,106 @@
+"""A failover at any step loses no transition, and stored state stays readable."""
+
+from itertools import count
+from pathlib import Path
+from random import Random
+
+import msgspec
+import pytest
+
+from millstream_protocol.errors import ServiceError
+from millstream_server.alerts.storage import ledger
+from millstream_server.alerts.storage.history_lines import event_in
+from tests.fakes.alert_world import Crash, World
+
+GOLDEN = Path(__file__).parent / "golden"
+KINDS = ("threshold", "silence", "new_pattern")
+TEXTS = ("Disk is full", "Connection refused", "Payment was declined")
+
+
+def scenario(kind, seed):
+    random = Random(seed)
+    world = World(
+        kind,
+        window_ms=random.choice([5000, 20_000]),
+        group_by=() if kind == "new_pattern" else ("service",),
+        baseline_ms=0 if kind == "threshold" else 600_000,
+        destinations=("hook", "chat"),
+    )
+    world.mute(random.choice([0, 20]))
+    for _ in range(8):
+        world.log(random.randrange(70), random.choice(TEXTS))
+    return world
+
+
+def crash_at(world, step):
+    steps = count()
+
+    def before_step():
+        if next(steps) == step:
+            raise Crash
+
+    world.before_step = before_step
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_failover_at_any_step_only_repeats_notifications(kind, seed, monkeypatch):
+    monkeypatch.setattr(ledger, "_BATCH_BYTES", 1)
+    expected, random = scenario(kind, seed), Random(seed)
+    assert expected.run(100)
+    for step in count():
+        world = scenario(kind, seed)
+        crash_at(world, step)
+        try:
+            world.run(100)
+            break
+        except Crash:
+            # For silence, a longer interruption is an outage.
+            after_s = random.choice([0, 5] if kind == "silence" else [0, 5, 90])
+            world.fail_over(after_s, compacts=random.random() < 0.5)
+        world.now_ms += 5000
+        world.decide()
+        world.publish()
+        world.run(100)
+        assert list(dict.fromkeys(world.sent)) == expected.sent, step
+        assert set(world.history) == set(expected.history), step
+
+
+def test_an_interruption_that_is_too_long_to_replay_is_in_the_history():
+    world = World()
+    world.run(10)
+    world.fail_over(7195)
+    assert world.run(7210) == []
+    assert "no broker evaluated it for 2h" in event_in(world.history[0]).message
+
+
+def interrupted(kind):
+    """Return a world that has stored a firing, and has not delivered it."""
+    group_by = () if kind == "new_pattern" else ("service",)
+    world = World(kind, group_by=group_by, baseline_ms=600_000, labels={"team": "shop"})
+    world.log(1, "shop")
+    while not world.ledger.events:
+        world.now_ms += 5000
+        world.decide()
+    return world
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_state_of_version_1_continues_with_the_same_ids(kind):
+    world = interrupted(kind)
+    world.stored = msgspec.msgpack.decode((GOLDEN / f"state-1-{kind}.msgpack").read_bytes())
+    world.fail_over()
+    world.log(36, "shop")
+    assert [sent[0] for sent in world.run(35 if kind != "silence" else 40)] == [
+        "firing",
+        "resolved",
+    ]
+    lines = (GOLDEN / f"history-1-{kind}.jsonl").read_bytes().splitlines()
+    assert list(map(event_in, world.history)) == list(map(event_in, lines))
+
+
+def test_a_newer_format_is_an_error_and_an_unknown_key_is_skipped():
+    restore = World().ledger.restore
+    restore([(b"other/1", b"\x09")])
+    with pytest.raises(ServiceError, match="newer format"):
+        restore([(b"rule/1", b"\x02\x80")])
