@@ -40,7 +40,7 @@ class World:
         self.rule = Rule(rule_id="1", name="r", kind=kind, updated_ms=START_MS, **defaults | fields)
         self.now_ms, self.up_since_ms = START_MS, 0
         self.readable, self.existing = {"logs.a", "logs.b"}, {"logs.a", "logs.b"}
-        self.lines, self.gaps = [], ()
+        self.lines, self.gaps, self.rejection = [], (), ""
         self.stored, self.sent, self.history = [], [], []
         self.ledger = Ledger(STEP_MS)
         #: Called before each step that has an effect. It may raise ``Crash``.
@@ -99,6 +99,7 @@ class World:
         for machine in self.ledger.machines.values():
             machine.resume(self.now_ms, self.up_since_ms)
             machine.check_topics(self.readable, self.existing, self.now_ms)
+            machine.note_rejection(self.rejection, self.now_ms)
             for _ in machine.advance(self, self.now_ms):
                 if machine.events:
                     self._store()

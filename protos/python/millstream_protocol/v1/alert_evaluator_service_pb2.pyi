@@ -119,8 +119,11 @@ class EvaluatedRule(_message.Message):
 
     UPDATED_MS_FIELD_NUMBER: _builtins.int
     STATUS_FIELD_NUMBER: _builtins.int
+    IS_DOUBTFUL_FIELD_NUMBER: _builtins.int
     updated_ms: _builtins.int
     """`AlertRuleRecord.updated_ms` of the definition that was evaluated."""
+    is_doubtful: _builtins.bool
+    """True if the state is unknown because of a probable mistake in the rule."""
     @_builtins.property
     def status(self) -> _alert_service_pb2.AlertStatus:
         """The state."""
@@ -130,10 +133,11 @@ class EvaluatedRule(_message.Message):
         *,
         updated_ms: _builtins.int = ...,
         status: _alert_service_pb2.AlertStatus | None = ...,
+        is_doubtful: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_doubtful", b"is_doubtful", "status", b"status", "updated_ms", b"updated_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -131,6 +131,7 @@ class LogRange(_message.Message):
     NEWEST_MS_FIELD_NUMBER: _builtins.int
     HAS_OPEN_TRANSACTION_FIELD_NUMBER: _builtins.int
     EPOCH_STARTS_FIELD_NUMBER: _builtins.int
+    REJECTION_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     end_offset: _builtins.int
@@ -145,6 +146,8 @@ class LogRange(_message.Message):
     """No readable record has a later timestamp. Unset: not known."""
     has_open_transaction: _builtins.bool
     """True if an open transaction hides the records from `end_offset` to the high watermark."""
+    rejection: _builtins.str
+    """Why the partition rejects the records of producers. Empty: it accepts them."""
     @_builtins.property
     def epoch_starts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """The first offset of each of the log's latest few leader epochs."""
@@ -160,10 +163,11 @@ class LogRange(_message.Message):
         newest_ms: _builtins.int | None = ...,
         has_open_transaction: _builtins.bool = ...,
         epoch_starts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        rejection: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "epoch_starts", b"epoch_starts", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "epoch_starts", b"epoch_starts", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "rejection", b"rejection", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
     _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015

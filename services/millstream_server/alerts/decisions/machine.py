@@ -78,6 +78,7 @@ class RuleMachine:
         self.window_gaps: Sequence[Gap] = ()
         self._gap_since_ms = 0
         self._lost_topic: Gap | None = None
+        self._rejection: Gap | None = None
 
     @property
     def oldest_end_ms(self) -> int:
@@ -114,6 +115,13 @@ class RuleMachine:
         topics, self._lost_topic = covered_topics(self.state, readable, existing, now_ms)
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
+
+    def note_rejection(self, reason: str, now_ms: int) -> None:
+        """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
+        self._rejection = Gap("unavailable", reason) if reason else None
+        if reason and self.state.rule.kind == "silence":
+            note_outage(self.state, self.state.evaluated_ms, now_ms)
+            self.has_changed = True
 
     def resume(self, now_ms: int, up_since_ms: int) -> None:
         """Account for an interruption, before a live tick. ``up_since_ms`` is the time since which
@@ -222,9 +230,8 @@ class RuleMachine:
 
     def _window(self, values: Values, end_ms: int) -> Window:
         window = values.window(end_ms)
-        if self._lost_topic is None:
-            return window
-        return replace(window, gaps=(self._lost_topic, *window.gaps))
+        own = [gap for gap in (self._lost_topic, self._rejection) if gap is not None]
+        return replace(window, gaps=(*own, *window.gaps)) if own else window
 
     def _aligned(self, time_ms: int) -> int:
         return time_ms - time_ms % self.step_ms

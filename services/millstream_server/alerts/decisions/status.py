@@ -11,6 +11,7 @@ from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.language.templates import condition_for_id
 
+DOUBTFUL = "no line has given the rule a value yet, and it may have a mistake"
 Signatures = Mapping[tuple[str, ...], Signature]
 
 
@@ -47,7 +48,7 @@ def status_of(
     elif machine.gap is not None or not machine.has_decided:
         status.error = status.error or "the rule has not been evaluated yet"
     elif is_doubtful and not state.has_matched:
-        status.error = "no line has given the rule a value yet, and it may have a mistake"
+        status.error = DOUBTFUL
     elif state.expected == {}:
         status.error = "no group has logged yet, so none can fall silent"
     else:

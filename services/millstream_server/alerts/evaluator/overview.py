@@ -40,11 +40,8 @@ class Overview(NamedTuple):
             yield Finding(Code.NO_ALERT_EVALUATOR, Severity.CRITICAL, text)
         statuses = sorted(self.statuses().items())
         failing = [name for name, status in statuses if status.state == pb.ALERT_STATE_FAILING]
-        doubtful = [
-            name
-            for name, status in statuses
-            if status.state == pb.ALERT_STATE_UNKNOWN and status.warnings
-        ]
+        doubtful_ids = {key for key, rule in self.report.rules.items() if rule.is_doubtful}
+        doubtful = [name for name, _ in statuses if self.rules[name].rule_id in doubtful_ids]
         for code, names, predicate in (
             (Code.ALERT_RULES_FAILING, failing, "cannot be evaluated"),
             (Code.ALERT_RULES_DOUBTFUL, doubtful, "may have a mistake, such as a misspelt field"),

@@ -101,6 +101,7 @@ class RuleRunner:
 
     async def _decide(self, series: Series, now_ms: int) -> None:
         machine, rule = self.machine, self.machine.state.rule
+        machine.note_rejection(series.rejection, now_ms)
         try:
             for _ in machine.advance(series, now_ms):
                 await asyncio.sleep(0)

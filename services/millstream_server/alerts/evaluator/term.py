@@ -11,6 +11,7 @@ from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
 from millstream_server.alerts.decisions.rule import rule_of
+from millstream_server.alerts.decisions.status import DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import Publisher
@@ -96,8 +97,9 @@ class Term:
             status = runner.status(listed_max)
             failed = (f"{name}: {errors[name]}" for name in rule.destinations if name in errors)
             status.delivery_error = "; ".join(failed)
-            response.rules[rule_id].updated_ms = rule.updated_ms
-            response.rules[rule_id].status.CopyFrom(status)
+            evaluated = response.rules[rule_id]
+            evaluated.updated_ms, evaluated.is_doubtful = rule.updated_ms, status.error == DOUBTFUL
+            evaluated.status.CopyFrom(status)
         return response
 
     def _is_leader(self) -> bool:

@@ -135,6 +135,17 @@ def test_an_unavailable_partition_is_a_failure_and_not_silence():
     assert (world.run(140), world.state()) == ([("resolved", "failure", 105)], "OK")
 
 
+def test_a_briefly_full_disk_is_not_silence():
+    world = silence(window_ms=10_000)
+    for time_s in (1, 9, 26):
+        world.log(time_s, "shop")
+    world.run(10)
+    world.rejection = "the disk is full"
+    assert (world.run(20), world.state()) == ([], "UNKNOWN")
+    world.rejection = ""
+    assert world.run(35) == []
+
+
 def test_only_a_pattern_that_begins_after_the_rule_fires_and_only_once():
     world = patterns()
     for time_s in (-500, 11):

@@ -123,7 +123,7 @@ def test_a_deleted_topic_of_a_pattern_notifies(site):
     site.admin.create_topics([NewTopic(f"{site.topic}2", 1)])
     site.create("orphan", above=0)
     site.admin.delete_topics([f"{site.topic}2"])
-    assert f"{site.topic}2 was deleted" in site.received(kind="error", status="firing")["summary"]
+    assert "app2 was deleted" in site.received(kind="error", status="firing")["summary"]
     assert "(orphan)" in site.finding("ALERT_RULES_FAILING")
 
 
@@ -147,24 +147,31 @@ def test_a_backtest_finds_the_firings_of_every_kind(site):
 
 def test_a_successor_repeats_a_delivery_reports_a_stall_and_replays_it(monkeypatch):
     with Cluster(3, alerts_interval_ms=250) as cluster, site_on(cluster) as site:
+        site.admin.alter_configs({site.topic: {"min.insync.replicas": "1"}})
         site.create("lasting", "first", above=0, window_ms=HOUR_MS)
         site.create("burst", "second", above=0, window_ms=1000)
         site.webhook.status = 503
         site.log(message="first")
         assert "503" in wait_until(lambda: site.finding("ALERT_DELIVERY_FAILING"))
-        cluster.kill_leader("__alert_state")
+        killed = cluster.kill_leader("__alert_state")
+        wait_until(lambda: cluster.leader("__alert_state") not in (killed, None))
         site.webhook.status = 200
         repeated = site.received(rule="lasting")
         assert repeated["id"] == site.webhook.requests[0].body["id"]
 
+        site.evaluated("burst")
         monkeypatch.setattr(term, "_STALL_MS", 0)
-        site.admin.alter_configs({"__alert_state": {"min.insync.replicas": "3"}})
+        [follower] = {2, 3, 4} - {killed, cluster.leader("__alert_state")}
+        cluster.stop(follower)
         site.received(rule="millstream:evaluator", status="firing")
         wait_until(lambda: "min.insync.replicas" in site.finding("NO_ALERT_EVALUATOR"))
         site.log(message="second")
         assert site.admin.describe_alert("burst").state == "unknown"
-        site.admin.alter_configs({"__alert_state": {"min.insync.replicas": "2"}})
+        cluster.restart(follower)
         site.received(rule="millstream:evaluator", status="resolved")
         site.received(rule="burst", status="resolved")
         assert site.webhook.accepted(rule="burst", status="firing")
         wait_until(lambda: len(site.admin.list_alert_history("burst")) >= 2)
+
+        site.admin.alter_configs({site.topic: {"min.insync.replicas": "3"}})
+        wait_until(lambda: "rejects new lines" in site.admin.describe_alert("burst").error)

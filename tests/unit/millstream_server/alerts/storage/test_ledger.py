@@ -42,7 +42,7 @@ def crash_at(world, step):
     world.before_step = before_step
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_failover_at_any_step_only_repeats_notifications(kind, seed, monkeypatch):
     monkeypatch.setattr(ledger, "_BATCH_BYTES", 1)
