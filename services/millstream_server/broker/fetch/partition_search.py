@@ -53,9 +53,18 @@ class PartitionSearch:
                     found.epoch_starts[epoch] = start_offset
                 if (newest_ms := replica.log.newest_ms()) is not None:
                     found.newest_ms = newest_ms
+                found.rejection = self._rejection(replica)
             except ServiceError as error:
                 found.error, found.message = error.reason.number, error.message
         return response
+
+    def _rejection(self, replica: Replica) -> str:
+        try:
+            replica.state.check_produce(None, acks_all=True)
+            self._context.disk.check_accepted(replica.state)
+        except ServiceError as error:
+            return error.message
+        return ""
 
     async def search_span(
         self, request: pb.SearchSpanRequest, caller: Caller
