@@ -185,6 +185,13 @@ def standard_level(hit: SearchHit) -> str:
     return pb.LogLine.FromString(hit._line or b"").standard_level
 
 
+def exception_titles(hit: SearchHit) -> list[str]:
+    """Return ``Type: message`` for a hit's exception, and then for its root cause."""
+    line = pb.LogLine.FromString(hit._line or b"")
+    chain = (line.exception_type, line.exception_message), (line.cause_type, line.cause_message)
+    return [f"{name}: {message}" if message else name for name, message in chain if name]
+
+
 def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
     """Convert the progress from its Protobuf message."""
     return SearchProgress(
