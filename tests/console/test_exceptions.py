@@ -61,8 +61,9 @@ def cluster(tmp_path_factory):
     with Cluster(console_enable=True) as cluster:
         address = cluster.bootstrap_servers
         ship = [sys.executable, "-m", "millstream_server.cli", "ship", "-b", address]
-        application = [sys.executable, script, address]
-        subprocess.run([*ship, "--topic", "printed", "--", *application], check=True, timeout=120)
+        with script.with_suffix(".log").open("w") as log:
+            subprocess.run([sys.executable, script, address], stderr=log, check=True, timeout=120)
+        subprocess.run([*ship, "--topic", "printed", log.name], check=True, timeout=120)
         with Producer(bootstrap_servers=address) as producer:
             for number, message in enumerate(("=1+1", 'Zoë said "a, b"\nand left')):
                 line = {"message": message, "attributes": {"=user": f"@{number}", "n": -number}}
@@ -72,7 +73,7 @@ def cluster(tmp_path_factory):
 
 @pytest.mark.parametrize("topic", ["handler", "printed"])
 def test_a_row_shows_the_exception_and_its_details_begin_with_the_cause(page, topic):
-    visit(page, "logs", topics=topic, q="level=error")
+    visit(page, "logs", topics=topic, q="ASGI")
     text = "Exception in ASGI application ValueError: no <b>price</b> caused by KeyError: 'CHF'"
     expect(messages(page)).to_have_text([re.compile(f"^{text}(?!.*Traceback)")])
     lines(page).click()

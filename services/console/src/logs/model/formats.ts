@@ -63,7 +63,9 @@ export function csvHeader(columns: readonly string[]): string[] {
 export function csvLine(line: Line, header: readonly string[]): string {
   // A line without a message would otherwise lose all its content.
   const cell = (name: string) => cellText(line, name) || (name === "message" ? line.text : "");
-  return csvRow([iso(line.timestampMs), ...header.slice(1).map(cell)]);
+  // Times of one length sort correctly as text.
+  const time = iso(line.timestampMs).replace(/(:\d\d)Z$/, "$1.000Z");
+  return csvRow([time, ...header.slice(1).map(cell)]);
 }
 
 export function textLine(line: Line): string {

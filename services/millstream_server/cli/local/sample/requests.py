@@ -12,6 +12,7 @@ _PIDS = dict(
     zip(SERVICES, ((812, 790), (2214, 2187), (1433, 1502), (3071, 2968), (655, 671)), strict=True)
 )
 _PRODUCTS = ("kettle", "teapot", "grinder", "mug", "toaster", "blender", "whisk", "skillet")
+_UNPRICED_PRODUCT = "grinder"
 _POOL_SIZE = 20
 # The versions of payments before and during the incident.
 _GOOD_VERSION, _FAULTY_VERSION = "2.7.3", "2.8.0"
@@ -44,8 +45,10 @@ class Request:
 
     def browse(self) -> None:
         """View a product page."""
+        if lacks_price := self._fails(0.002):
+            self._product = _UNPRICED_PRODUCT
         path = f"/products/{self._product}"
-        if self._happens(0.03):
+        if not lacks_price and self._happens(0.03):
             self._log("shop.catalog", "WARNING", "Unknown product", sku=f"{self._product}-xl")
             self._respond("GET", f"{path}-xl", 404)
             return
@@ -53,7 +56,7 @@ class Request:
             self._log_after(400, 1500, "inventory.db", "WARNING", "Slow query on table stock")
         else:
             self._log_after(2, 25, "inventory.stock", "DEBUG", f"Read stock of {self._product}")
-        if self._fails(0.002):
+        if lacks_price:
             self._fail("shop.views", f"Cannot render {path}", tracebacks.MISSING_PRICE)
             self._respond("GET", path, 500)
             return

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from millstream._search.results import standard_level
+from millstream._search.results import exception_titles, standard_level
 from millstream_server.cli.logs.rendering.highlights import Highlights
 from millstream_server.cli.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.logs.rendering.local_time import local, zone_name
@@ -13,6 +13,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     BOLD,
     DIM,
     PLAIN,
+    RED,
     UNDERLINE,
     Fragment,
     clipped,
@@ -46,6 +47,8 @@ _BINARY_LENGTH_MAX = 8
 _FIELDS_MAX = 30
 _BLOCK_EDGE_LINES = 20
 _DEPTH_MAX = 4
+# A reader must search a longer traceback for its exception, so the first row names it too.
+_SHORT_TRACEBACK_LINES = 10
 # A line's own time is shown if it differs from the record's timestamp by more than this.
 _SAME_TIME_MS = 1000
 # Fields that every line of some senders has. Only the wide form shows them, unless they match.
@@ -220,6 +223,8 @@ class _Body:
         self._add_message(
             record, visible_text(_decoded(record.value or b"")) if is_plain else core.message
         )
+        if (core.exception or core.message or "").count("\n") >= _SHORT_TRACEBACK_LINES:
+            self._add_exception(record)
         self._add_own_fields(own)
         for name, value in details:
             # The trace of an exception is the next thing that a reader searches for.
@@ -251,6 +256,15 @@ class _Body:
             limit = self._limit(_MESSAGE_LENGTH_MAX)
             self.message = self.highlights.fragments(first, PLAIN, limit, is_message=True)
             self._add_block(rest)
+
+    def _add_exception(self, record: "SearchHit") -> None:
+        shown = "".join(fragment.text for fragment in self.message)
+        for link, title in zip((" ", " caused by "), exception_titles(record), strict=False):
+            if title not in shown:
+                self.message.append(Fragment(link, DIM))
+                self.message += self.highlights.fragments(
+                    title, RED, self._limit(_VALUE_LENGTH_MAX)
+                )
 
     def _add_own_fields(self, fields: Sequence[tuple[str, str]]) -> None:
         omitted = 0

@@ -226,3 +226,11 @@ def test_the_wide_form_shows_a_header_once_and_marks_one_that_the_line_overrides
 
 def test_only_the_tabs_that_indent_a_further_line_become_spaces():
     assert shown(hit(b"first\n\tat\tmain"))[-1].endswith(r"│     at\tmain")
+
+
+def test_the_first_row_names_the_exception_and_the_cause_of_a_long_traceback():
+    frames = "Traceback (most recent call last):\n" + '  File "a.py", line 1, in f\n' * 40
+    link = "The above exception was the direct cause of the following exception:"
+    traceback = f"{frames}KeyError: 'CHF'\n\n{link}\n\n{frames}ValueError: no price"
+    row = shown(hit({"message": "Exception in ASGI application\n", "exception": traceback}))[1]
+    assert row.endswith("ASGI application ValueError: no price caused by KeyError: 'CHF'")
