@@ -168,3 +168,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load the JWKS, so it accepts only JWTs whose keys it already has."
           action: "Read the reason in the node's log line 'cannot load the JWKS'. Check jwt.jwks.url or jwt.jwks.file, and the identity provider."
+      - alert: MillstreamNoAlertEvaluator
+        expr: max by (cluster, millstream_cluster) (millstream_alert_rules) > 0 and max by (cluster, millstream_cluster) (millstream_alert_evaluator) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker evaluates the alert rules on log lines, so none of them can fire."
+          action: "`millstream cluster health` shows why `__alert_state` has no leader or rejects writes."
+      - alert: MillstreamAlertRuleFailing
+        expr: max by (cluster, millstream_cluster, rule) (millstream_alert_state{state="failing"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The alert rule {{ $labels.rule }} cannot be evaluated."
+          action: "Read the reason in `millstream alert list`."
+      - alert: MillstreamAlertDeliveryFailing
+        expr: max by (cluster, millstream_cluster, destination) (millstream_alert_delivery_failing) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Notifications do not reach the alert destination {{ $labels.destination }}."
+          action: "Read the reason in `millstream cluster health`, and check the receiver."
