@@ -13,10 +13,11 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 )
 from millstream_server.logs.patterns.clustering import Steps, clusters_of
 from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.logs.queries.patterns.changes import rise_of, with_new_apart
 from millstream_server.logs.queries.patterns.conditions import Group, groups_of, query_prefix
 from millstream_server.logs.queries.patterns.table import SignatureTable
-from millstream_server.logs.queries.patterns.tally import Tally, interval_for
+from millstream_server.logs.queries.patterns.tally import Tally
 from millstream_server.logs.queries.request import check_query, starting_position, time_ms_in
 from millstream_server.runtime.text.quantities import counted
 

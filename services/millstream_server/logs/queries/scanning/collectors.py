@@ -45,7 +45,7 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
 
         return FieldCollector(request)
     if request.HasField("signatures"):
-        from millstream_server.logs.queries.patterns.collector import SignatureCounts
+        from millstream_server.logs.queries.scanning.signature_counts import SignatureCounts
 
         return SignatureCounts(request)
     return Counts(request) if request.HasField("count") else Hits(request, query)

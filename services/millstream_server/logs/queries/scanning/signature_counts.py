@@ -10,8 +10,8 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.patterns.masking import one_line
 from millstream_server.logs.patterns.signatures import Signature, example_of
-from millstream_server.logs.queries.patterns.bulk import BulkSignatures
-from millstream_server.logs.queries.patterns.tally import interval_for
+from millstream_server.logs.patterns.trends import interval_for
+from millstream_server.logs.queries.scanning.bulk_signatures import BulkSignatures
 from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.storage.batches.kafka_records import Fields
 
