@@ -170,11 +170,12 @@ def test_of_two_users_who_create_a_name_on_different_brokers_only_one_succeeds(s
 
 def test_a_rule_from_before_security_reports_its_anonymous_owner(tmp_path):
     with (
-        Cluster(folder=tmp_path / "data") as cluster,
+        Cluster(folder=tmp_path / "data", config=FAST) as cluster,
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
     ):
         admin.create_topics(["logs.open"])
-        admin.create_alert(rule("early"))
+        admin.create_alert(AlertRule("early", "logs.*", kind="silence", window_ms=1000))
+        wait_until(admin.list_alert_history)
     settings, token = secure_settings(tmp_path)
     settings |= {**FAST, "authentication.mode": "optional"}
     with (

@@ -162,7 +162,10 @@ def backtest(
     settings = {"request.timeout.ms": f"{timeout_s * 1000:.0f}", **invocation.settings}
     with replace(invocation, properties=settings).admin() as admin:
         if topics is None and condition:
-            rule = replace(admin.describe_alert(name).rule, **condition)
+            stored = admin.describe_alert(name).rule
+            if condition.get("kind", stored.kind) != stored.kind:
+                stored = replace(stored, statistic="", baseline_ms=None)
+            rule = replace(stored, **condition)
         result = admin.test_alert(rule, since=since_ms, until=until_ms, timeout=timeout_s)
     reports.show_backtest(invocation.output, result)
 
