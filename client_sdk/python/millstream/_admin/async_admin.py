@@ -14,7 +14,7 @@ from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
 from millstream._admin import transactions as _transactions
-from millstream._admin.alerts.calls import AlertCalls
+from millstream._admin.alert_calls import AlertCalls
 from millstream._admin.monitoring_types import (
     BrokerUsage,
     ClusterHealth,

@@ -1,1 +1,1 @@
-"""Admin operations on alert rules, their destinations and saved searches."""
+"""The types, messages and RPCs of alert rules, their destinations and saved searches."""
