@@ -29,8 +29,8 @@ NESTED = ("attributes", "extra")
 #: In W3C Trace Context, these values mean that there is no trace.
 ZERO_IDS = {"trace_id": "0" * 32, "span_id": "0" * 16}
 _HEADERS = "headers."
-# Collectors set these headers. A line's own field of such a name replaces the header in counts.
-_DEFAULTS = ("service", "host", "file")
+#: Collectors set these headers. A line's own field of such a name replaces the header in counts.
+SOURCE_HEADERS = ("service", "host", "file")
 _KEY = "key"
 _TOPIC = "@topic"
 _EXCEPTION = "exception"
@@ -147,7 +147,7 @@ class Line:
         else:
             yield self.text
         for name, value in self.headers:
-            if value and name not in _DEFAULTS:
+            if value and name not in SOURCE_HEADERS:
                 yield _decoded(value)
         if _hides_values(self.free_text):
             yield from _values([layer.fields for layer in self.layers if layer is not self.json])
@@ -156,7 +156,7 @@ class Line:
     def labels(self) -> list[str]:
         """Return the headers that name the line's source. A word must equal such a value, or
         ``error`` would find every line of error.log."""
-        return [_decoded(value) for name, value in self.headers if value and name in _DEFAULTS]
+        return [_decoded(value) for name, value in self.headers if value and name in SOURCE_HEADERS]
 
     def names(self) -> set[str]:
         """Return the names under which a query finds the line's fields, except very long ones."""
@@ -288,7 +288,7 @@ class Field:
         if line.headers or line.key is not None:
             # A pair in a sentence, such as "connecting to host=db", does not override a header.
             has_own_value = _has_value(found)
-            if every_reading or not (has_own_value and self.name in _DEFAULTS):
+            if every_reading or not (has_own_value and self.name in SOURCE_HEADERS):
                 envelope = self.locate_in_envelope(line, has_own_value=has_own_value)
         if is_named:
             pairs, readings = line.pairs()

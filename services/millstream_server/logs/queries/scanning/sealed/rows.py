@@ -159,7 +159,27 @@ def _items(strings: Strings, indexes: Numbers) -> list[bytes | None]:
     return items
 
 
+def _are_equal(headers: Headers, start: int, end: int) -> bool:
+    """True if a range of rows certainly has the same headers, as the lines of one file do."""
+    items = headers.bounds[start : end + 1]
+    first, last, count = items[0], items[-1], items[1] - items[0]
+    if not count or (np.diff(items) != count).any():
+        return False
+    for bounds, data, is_null in (headers.names, headers.values):
+        sizes = np.diff(bounds[first : last + 1])
+        repeated = data[bounds[first] : bounds[first + count]].tobytes()
+        if (
+            (is_null is not None and is_null[first:last].any())
+            or (sizes[count:] != sizes[:-count]).any()
+            or data[bounds[first] : bounds[last]].tobytes() != repeated * int(end - start)
+        ):
+            return False
+    return True
+
+
 def _headers(headers: Headers, rows: Numbers) -> list[list[tuple[str, bytes | None]]]:
+    if len(rows) > 1 and _are_equal(headers, rows.min(), rows.max() + 1):
+        return _headers(headers, rows[:1]) * len(rows)
     ends = headers.bounds[rows + 1]
     counts = ends - headers.bounds[rows]
     indexes = np.repeat(ends - counts.cumsum(), counts) + np.arange(counts.sum())
