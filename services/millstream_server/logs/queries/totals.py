@@ -6,6 +6,7 @@ counts the best *candidates* again, so that every returned group is complete.
 
 from collections import Counter
 from collections.abc import Collection, Iterator
+from functools import lru_cache
 from itertools import repeat
 
 from millstream.v1 import search_service_pb2 as pb
@@ -29,6 +30,7 @@ _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000
 _RESPONSE_BYTES_MAX = 1 << 20
 _LABELS_PER_SCAN = 4000
+_CACHED_VALUES = 256
 # A result that must be cut has this many series, unless the client asks for another number.
 _CUT_SERIES = 1000
 # After a ranking that forgot series, these further candidates may still turn out to be better.
@@ -46,6 +48,9 @@ class Totals:
         self._scoring = Scoring(counting)
         self._memory_bytes = memory_bytes * (_STATISTICS_MEMORY_FACTOR if self._plan.inputs else 1)
         self._table = GroupTable(len(self._fields), self._plan)
+        # The same values recur in every chunk and time bucket.
+        self._series_of = lru_cache(_CACHED_VALUES)(series_of)
+        self._condition_for = lru_cache(_CACHED_VALUES)(condition_for)
         self._bucket_totals: Counter[int] = Counter()
         self._usages = [ValueUsage() for _ in self._plan.inputs]
         self._ranking: Ranking | None = None
@@ -74,8 +79,8 @@ class Totals:
             for index, usage in enumerate(response.usages):
                 self._usages[index] = total_usage([self._usages[index], usage])
         for group, partial in zip(response.counts, response.partials or repeat(b""), strict=False):
-            labels, count, merged_bytes = group.values[:], group.count, 0
-            series = series_of(labels)
+            labels, count, merged_bytes = tuple(group.values[:]), group.count, 0
+            series = self._series_of(labels)
             if ranking is not None:
                 merged_bytes = ranking.add(series, count, partial)
             else:
@@ -119,7 +124,7 @@ class Totals:
         table, scoring, pace, groups = self._table, self._scoring, Pace(), []
         for key, count in table.counts.items():
             partial = table.partials.get(key, b"")
-            score = scoring.score(count, scoring.reduced(partial))
+            score = scoring.score(count, scoring.reduced(partial)) if partial else count
             groups.append((key[0], -score, table.labels(key[1]), count, partial))
             if pace.ends_step(len(partial)):
                 yield None
@@ -129,7 +134,7 @@ class Totals:
                 values=labels,
                 bucket_start_ms=bucket_ms,
                 count=count,
-                condition=" ".join(map(condition_for, self._fields, labels)),
+                condition=" ".join(map(self._condition_for, self._fields, labels)),
                 bucket_total=self._bucket_totals[bucket_ms or 0],
                 statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
             )

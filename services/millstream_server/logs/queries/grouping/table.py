@@ -1,6 +1,5 @@
 """The groups of a count, with all spellings of a value united."""
 
-from collections import Counter
 from collections.abc import Collection, Sequence
 
 from millstream_server.logs.queries.grouping.series import digests_in
@@ -18,7 +17,7 @@ class GroupTable:
     def __init__(self, field_count: int, plan: Plan) -> None:
         self._columns = [_Column() for _ in range(field_count)]
         self._plan = plan
-        self.counts: Counter[Key] = Counter()
+        self.counts: dict[Key, int] = {}
         #: They stay encoded, which saves memory and makes their size known.
         self.partials: dict[Key, bytes] = {}
         self._partial_bytes = 0
@@ -31,7 +30,7 @@ class GroupTable:
 
     def add(self, key: Key, spellings: Sequence[str], count: int, partial: bytes) -> int:
         """Add lines to a group, and return the size of the partials that had to be merged."""
-        self.counts[key] += count
+        self.counts[key] = self.counts.get(key, 0) + count
         for column, value, text in zip(self._columns, digests_in(key[1]), spellings, strict=True):
             column.add(value, text, count)
         if not partial:
@@ -75,14 +74,14 @@ class _Column:
     def __init__(self) -> None:
         #: The most frequent spelling for the digest of each value.
         self.labels: dict[str, str] = {}
-        self.spellings: Counter[str] = Counter()
+        self.spellings: dict[str, int] = {}
         self.size_bytes = 0
 
     def add(self, value: str, spelling: str, count: int) -> None:
         spellings = self.spellings
         if spelling not in spellings:
             self.size_bytes += len(spelling.encode())
-        spellings[spelling] += count
+        spellings[spelling] = spellings.get(spelling, 0) + count
         label = self.labels.setdefault(value, spelling)
         if label != spelling and (-spellings[spelling], spelling) < (-spellings[label], label):
             self.labels[value] = spelling
