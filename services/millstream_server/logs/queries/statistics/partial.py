@@ -87,10 +87,6 @@ class Plan:
         """Return a line's values for each input."""
         return [texts_in_line(source.field, line) for source in self.inputs]
 
-    def add_line(self, partial: Partial, line: Line) -> None:
-        """Add a line to a partial."""
-        partial.add(self.texts(line))
-
     def results(self, partial: Partial) -> list[SearchStatistic]:
         """Return the result of each statistic."""
         return [

@@ -68,7 +68,7 @@ async def test_columns_read_odd_values_as_the_parser_does(seed, tmp_path):
     names += ["distinct(n)", "distinct(level)"] * (seed >= 8)
     partial = (plan := Plan(names)).new()
     for _, line in lines:
-        plan.add_line(partial, Line("logs", None, line, ()))
+        partial.add(plan.texts(Line("logs", None, line, ())))
     for log in logs_of(lines, tmp_path):
         (group,) = (await log.search(count={"statistics": names})).counts
         assert list(group.statistics) == plan.results(partial)
