@@ -25,6 +25,7 @@ from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.language import parser
+from millstream_server.logs.queries.patterns import listing
 from millstream_server.logs.queries.scanning import hits
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
@@ -81,6 +82,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 | Statistics in a count | {request._STATISTICS_MAX} |
 | Top values of a count | {request._TOP_MAX:,} |
+| Patterns in a result | {listing._LIMIT_MAX:,} |
 
 ## Alerts and saved searches
 

@@ -64,7 +64,7 @@ def patterns(
 ) -> None:
     """Group log lines by their template.
 
-    Messages are grouped by their level and a template such as `Order <*> failed`, and exceptions by
+    Messages are grouped by their level and their text without its values, and exceptions by
     their type and innermost frame. Each pattern has a query, with which `millstream search` finds
     exactly its lines. Queries, times and exit codes are those of that command. For example:
 
