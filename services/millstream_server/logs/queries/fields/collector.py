@@ -7,10 +7,13 @@ from itertools import compress, islice
 from operator import itemgetter
 from typing import Any
 
+import numpy as np
+
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line, as_text
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.queries.fields.lookup import fields_in
+from millstream_server.logs.queries.fields.members import is_constant
 from millstream_server.logs.queries.fields.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
@@ -51,8 +54,7 @@ class _Tally:
         self.is_duplicate = True
 
     def count(self, column: Sequence[Any]) -> None:
-        """Add values. They are often all equal, and comparing is faster than hashing."""
-        if column and column[0] == column[-1] and column.count(column[0]) == len(column):
+        if is_constant(column):
             self.values[column[0]] += len(column)
         else:
             self.values.update(column)
@@ -148,13 +150,15 @@ class FieldCollector:
     def _write_values(self, field: pb.ScannedField, labels: dict[str, int], limit: int) -> None:
         totals, variants = _by_value(labels)
         field.distinct_values = len(totals)
-        kept = list(totals)
-        if len(totals) > limit:
+        if len(totals) <= limit:
+            kept = list(totals)
+        else:
             limit = min(limit, max(_SENT_OF_MANY, 2 * self._asked.top))
-            field.dropped_value_lines = dropped = sorted(totals.values())[-limit - 1]
-            kept = list(compress(totals, map(dropped.__lt__, totals.values())))
+            numbers = np.fromiter(totals.values(), np.int64, len(totals))
+            field.dropped_value_lines = dropped = int(np.sort(numbers)[-limit - 1])
+            kept = list(compress(totals, (numbers > dropped).tolist()))
             # Values that are no more frequent than a dropped one serve only as examples.
-            tied = compress(totals, map(dropped.__eq__, totals.values()))
+            tied = compress(totals, numbers == dropped)
             kept += islice(tied, max(0, min(limit, self._asked.top) - len(kept)))
         counts = {label: totals[label] for label in kept}
         for label in variants.keys() & counts.keys():

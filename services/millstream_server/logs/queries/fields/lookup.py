@@ -11,7 +11,7 @@ from itertools import chain, repeat
 from types import NoneType
 from typing import Any
 
-from millstream_server.logs.line.fields import ZERO_IDS, Field, as_text
+from millstream_server.logs.line.fields import SOURCE_HEADERS, ZERO_IDS, Field, as_text
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 from millstream_server.logs.line.formats.table import ALIASES
@@ -25,8 +25,8 @@ from millstream_server.logs.line.levels import (
     rank_of,
     usual_name,
 )
-from millstream_server.logs.queries.fields.members import Member
-from millstream_server.logs.queries.fields.records import Records
+from millstream_server.logs.queries.fields.members import Member, is_constant
+from millstream_server.logs.queries.fields.records import HEADERS, Records
 from millstream_server.logs.queries.language.numbers import number_in
 from millstream_server.logs.queries.language.values import digest
 
@@ -54,6 +54,8 @@ class Found:
         self.is_duplicate = False
         self._has_asked = False
         members = self._members(field.names)
+        if name in SOURCE_HEADERS:
+            members = _without_replaced_headers(name, members)
         inputs = [*members, *self._level_inputs()] if name == LEVEL.name else members
         special = self._special_rows(inputs)
         places = {(member.part.place, member.path) for member in inputs}
@@ -185,11 +187,22 @@ class Found:
             self.types["array"] += len(values)
 
     def _infer_types(self, texts: Sequence[str]) -> None:
-        for text, count in Counter(texts).items():
+        counts = {texts[0]: len(texts)} if is_constant(texts) else Counter(texts)
+        for text, count in counts.items():
             if text in ("true", "false"):
                 self.types["boolean"] += count
             else:
                 self.types["string" if number_in(text) is None else "number"] += count
+
+
+def _without_replaced_headers(name: str, members: list[Member]) -> list[Member]:
+    """Omit a collector's header if all its lines have their own value."""
+    headers = [member for member in members if member.part is HEADERS and member.name == name]
+    rows = set().union(*(member.rows for member in headers))
+    for member in members if rows else ():
+        if member.part.has_types and member.kind is not NoneType:
+            rows.difference_update(member.rows)
+    return members if rows else [member for member in members if member not in headers]
 
 
 def _known_levels(members: list[Member]) -> list[str] | None:

@@ -65,6 +65,11 @@ def members_of(part: Part, rows: Sequence[int], objects: Sequence[Any]) -> Itera
             yield member
 
 
+def is_constant(column: Sequence[Any]) -> bool:
+    """True if there are values, and all are equal. Comparing them is faster than hashing them."""
+    return bool(column) and column[0] == column[-1] and column.count(column[0]) == len(column)
+
+
 def _in_objects(outer: Member) -> Iterator[Member]:
     part, path, within = outer.part, outer.path, outer.within
     is_root = not path or (len(path) == 1 and path[0] in NESTED)

@@ -3,13 +3,21 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import cache
+from operator import itemgetter
+from typing import Any
 
 from millstream_server.logs.columns.shapes.plain_json import single_layer_objects
 from millstream_server.logs.line.fields import Fields, Line
 from millstream_server.logs.line.formats.json_object import gathered
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON, KEYED_ROWS, MESSAGE
-from millstream_server.logs.queries.fields.members import NAME_LENGTH_MAX, Member, Part, members_of
+from millstream_server.logs.queries.fields.members import (
+    NAME_LENGTH_MAX,
+    Member,
+    Part,
+    is_constant,
+    members_of,
+)
 from millstream_server.storage.batches import kafka_records
 
 TOPIC = "@topic"
@@ -18,7 +26,7 @@ _RESERVED = ("", TOPIC, "@pattern")
 _HEADERS_PREFIX = "headers."
 _PLAIN = Part("plain", has_types=True)
 _PAIRS, _READINGS = Part("pairs"), Part("readings", is_uncertain=True)
-_KEY, _HEADERS = Part("key"), Part("headers")
+_KEY, HEADERS = Part("key"), Part("headers")
 _PREFIXED_HEADERS = Part("headers", duplicates=("headers",))
 
 
@@ -46,7 +54,7 @@ class Records:
         self.unnamed = {row for row in self.parsed if self.line(row).is_too_deep}
         self.members: dict[str, list[Member]] = defaultdict(list)
         members = [*members_of(_PLAIN, plain, objects), *self._others()]
-        for member in (*members, *_prefixed(members if with_prefixes else []), *self._headers()):
+        for member in (*members, *_prefixed(members if with_prefixes else []), *self._envelopes()):
             if member.name in self.members or _is_usable(member.name):
                 self.members[member.name].append(member)
             else:
@@ -71,27 +79,40 @@ class Records:
                 )
             if "=" in line.free_text or "{" in line.free_text:
                 parts[_PAIRS][row], parts[_READINGS][row] = line.pairs()
-        parts[_KEY] = {
-            row: {"key": _text(record[2])}
-            for row, record in enumerate(self._records)
-            if record[2] is not None
-        }
         for part, objects in parts.items():
             yield from members_of(part, list(objects), list(objects.values()))
 
-    def _headers(self) -> Iterator[Member]:
-        lists = {row: tuple(record[4]) for row, record in enumerate(self._records) if record[4]}
-        objects = {
-            headers: gathered((name, _text(value)) for name, value in headers if value is not None)
-            for headers in set(lists.values())
-        }
-        for member in members_of(_HEADERS, list(lists), list(map(objects.get, lists.values()))):
-            prefixed = member._replace(name=_HEADERS_PREFIX + member.name)
-            if member.name.startswith(_HEADERS_PREFIX) or member.name in _RESERVED:
-                yield prefixed
-            else:
-                yield member
-                yield prefixed._replace(part=_PREFIXED_HEADERS)
+    def _envelopes(self) -> Iterator[Member]:
+        """Yield the keys and the headers, which are usually the same in all records."""
+        for position, find in ((2, _in_keys), (4, _in_headers)):
+            column = list(map(itemgetter(position), self._records))
+            if not is_constant(column):
+                yield from find(column)
+                continue
+            for member in find(column[:1]):
+                for value in member.values:
+                    yield member._replace(rows=self.rows, values=[value] * len(column))
+
+
+def _in_keys(keys: list[Any]) -> Iterator[Member]:
+    texts = {row: _text(key) for row, key in enumerate(keys) if key is not None}
+    if texts:
+        yield Member(_KEY, (), "key", list(texts), list(texts.values()), str)
+
+
+def _in_headers(column: list[Any]) -> Iterator[Member]:
+    lists = list(map(tuple, column))
+    objects = {
+        headers: gathered((name, _text(value)) for name, value in headers if value is not None)
+        for headers in set(lists)
+    }
+    for member in members_of(HEADERS, range(len(lists)), list(map(objects.get, lists))):
+        prefixed = member._replace(name=_HEADERS_PREFIX + member.name)
+        if member.name.startswith(_HEADERS_PREFIX) or member.name in _RESERVED:
+            yield prefixed
+        else:
+            yield member
+            yield prefixed._replace(part=_PREFIXED_HEADERS)
 
 
 def _prefixed(members: list[Member]) -> Iterator[Member]:

@@ -233,3 +233,12 @@ async def test_a_list_of_many_long_values_fits_into_a_message():
     result = await listing(MemoryCluster(logs=[lines]), top=1000)
     assert result.ByteSize() < 4 << 20
     assert all(field.values for field in result.fields)
+
+
+@pytest.mark.parametrize(
+    "odd",
+    [[("ab", b"")], [("ab", None)], [("a", b""), ("b", b"")], [("ac", b"")], [("ab", b"x")], []],
+)
+async def test_one_line_with_other_headers_stays_apart_in_a_sealed_file(odd, tmp_path):
+    batches = batches_of([b"line"] * 3, [[("ab", b"")], odd, [("ab", b"")]])
+    assert await listing(SealedLog(tmp_path, batches)) == await listing(UnsealedLog(batches))
