@@ -24,6 +24,8 @@ from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPOR
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.queries import request, scope, totals
+from millstream_server.logs.queries.fields import call, pruning
+from millstream_server.logs.queries.fields.totals import _LISTED_BYTES_MAX
 from millstream_server.logs.queries.language import parser
 from millstream_server.logs.queries.patterns import listing
 from millstream_server.logs.queries.scanning import hits
@@ -82,6 +84,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 | Statistics in a count | {request._STATISTICS_MAX} |
 | Top values of a count | {request._TOP_MAX:,} |
+| Fields in a listing | {pruning.FIELDS_MAX:,}, with {call._TOP_MAX:,} values each and {_size(_LISTED_BYTES_MAX)} of values in total |
 | Patterns in a result | {listing._LIMIT_MAX:,} |
 
 ## Alerts and saved searches
