@@ -45,13 +45,14 @@ class Dispatcher:
         is_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         """Nothing is sent while ``is_leader`` is false, so that a node that was frozen or isolated
-        does not retry a firing after its successor has sent the resolution."""
+        does not retry a firing after its successor has sent the resolution. Other threads call it
+        too."""
         self._is_leader = is_leader
         self._destination_of = destination_of
         self._on_outcome = on_outcome
         self._clock = clock
         self._random = random
-        self._sender = Sender(ca_file)
+        self._sender = Sender(ca_file, is_leader)
         self._queues: dict[str, _Queue] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 

@@ -3,7 +3,7 @@
 import asyncio
 import ssl
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 
 from millstream_server.alerts.delivery.failures import Failure, failure_of
@@ -17,7 +17,9 @@ _TIMEOUT_S = 10.0
 class Sender:
     """Posts to destinations. It trusts the system's CAs, and those in ``ca_file``."""
 
-    def __init__(self, ca_file: str) -> None:
+    def __init__(self, ca_file: str, may_send: Callable[[], bool] = lambda: True) -> None:
+        """``may_send`` is called on another thread, after connecting."""
+        self._may_send = may_send
         self._ca_file = ca_file
         self._tls: ssl.SSLContext | None = None
 
@@ -68,7 +70,13 @@ class Sender:
             headers["Idempotency-Key"] = notification.id
         try:
             response = http_client.request(
-                "POST", url, headers, body, tls=self._tls_context, timeout_s=_TIMEOUT_S
+                "POST",
+                url,
+                headers,
+                body,
+                tls=self._tls_context,
+                timeout_s=_TIMEOUT_S,
+                is_wanted=self._may_send,
             )
         except http_client.RequestError as error:
             self._tls = None  # the next attempt reads renewed CAs

@@ -59,12 +59,18 @@ def request(
     timeout_s: float,
     read_bytes: int = 0,
     use_proxy: bool = True,
+    is_wanted: Callable[[], bool] = lambda: True,
 ) -> Response:
     """Send a request, and read up to ``read_bytes`` of the response's body. Raises RequestError.
 
     This blocks for at most ``timeout_s``, however slowly the server responds. Credentials in the
-    URL are sent as Basic authentication. ``tls`` is called only for HTTPS.
+    URL are sent as Basic authentication. ``tls`` is called only for HTTPS. Connecting can take
+    seconds, so ``is_wanted`` can cancel the request just before it is written.
     """
+
+    async def trace(event: str, _: object) -> None:
+        if event.endswith("send_request_headers.started") and not is_wanted():
+            raise RequestError("the request was cancelled")
 
     async def exchange() -> Response:
         target = httpx.URL(url)
@@ -74,7 +80,11 @@ def request(
             asyncio.timeout(timeout_s),
             httpx.AsyncClient(verify=context, proxy=proxy, trust_env=False, timeout=None) as client,
             client.stream(
-                method, target, headers={**_HEADERS, **headers}, content=body
+                method,
+                target,
+                headers={**_HEADERS, **headers},
+                content=body,
+                extensions={"trace": trace},
             ) as response,
         ):
             start = await anext(response.aiter_raw(read_bytes), b"") if read_bytes else b""

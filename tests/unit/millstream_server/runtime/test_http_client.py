@@ -83,6 +83,11 @@ def test_the_deadline_covers_a_name_lookup(server, monkeypatch):
         released.set()
 
 
+def test_a_request_can_be_cancelled_after_connecting(server):
+    assert reason_of(server.url, is_wanted=lambda: False) == "the request was cancelled"
+    assert server.requests == []
+
+
 def test_a_closed_port_is_reported_without_its_address():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
