@@ -184,7 +184,7 @@ def test_a_rule_that_cannot_be_evaluated_says_why(page, enter, secured):
     secured.add_acls(acl("leaver", "READ", f"topic:{TOPIC}", deny=True))
     enter("alerts?filter=orphan")
     expect(rows(page, "rules")).to_contain_text(TOPIC)
-    expect(rows(page, "rules")).to_contain_text(re.compile("Failing|Unknown"))
+    expect(rows(page, "rules")).to_contain_text("Failing")
 
 
 def test_an_administrator_manages_a_destination_without_seeing_its_url_again(page, enter):

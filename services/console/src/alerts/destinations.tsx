@@ -33,7 +33,7 @@ export function Destinations() {
   const [dialog, setDialog] = useState<ReactNode>();
   const close = () => setDialog(undefined);
   const columns: Column<AlertDestination>[] = [
-    { title: "Name", cell: ({ name }) => <span className="name">{name}</span> },
+    { title: "Name", cell: ({ name }) => <b className="wrap">{name}</b> },
     { title: "Kind", cell: ({ kind }) => KIND_TITLES[kind] },
     {
       title: "Rules",

@@ -58,7 +58,7 @@ export function History({ name = "" }: { name?: string }) {
             name="events"
             columns={columns}
             rows={events}
-            rowKey={({ id, kind, message }) => `${id} ${kind} ${message}`}
+            rowKey={({ id, timeMs, muted }) => `${id} ${timeMs} ${muted}`}
             empty="There are no events."
           />
         )}
@@ -78,7 +78,8 @@ function Kind({ event }: { event: AlertEvent }) {
 }
 
 function Details({ event, showsRule }: { event: AlertEvent; showsRule: boolean }) {
-  const linkTo = (open = "") => linesHref(event, event.timeMs, event.timeMs, { open });
+  const search = { ...event, isSilence: !event.value && !event.samples.length };
+  const linkTo = (open = "") => linesHref(search, event.timeMs, event.timeMs, { open });
   return (
     <span className="described alert-summary">
       {showsRule && (

@@ -3,7 +3,11 @@
 import { href, type Params } from "../route";
 import { iso } from "../text/times";
 
+/** The window of a silence is empty, so its link also covers this time before the window. */
+const BEFORE_SILENCE_MS = 3_600_000n;
+
 interface Search {
+  isSilence: boolean;
   topics: string[];
   query: string;
   windowMs: bigint;
@@ -19,7 +23,7 @@ export function linesHref(
   return href("logs", "", {
     topics: search.topics.join(","),
     q: search.query,
-    since: iso(Number(firstMs - search.windowMs)),
+    since: iso(Number(firstMs - search.windowMs - (search.isSilence ? BEFORE_SILENCE_MS : 0n))),
     until: lastMs ? iso(Number(lastMs)) : "",
     ...more,
   });

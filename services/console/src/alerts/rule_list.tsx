@@ -99,7 +99,7 @@ function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
       )}
       {status?.error && <small className="warning">{escaped(sentence(status.error))}</small>}
       {status?.deliveryError && (
-        <small className="warning">Delivery failed: {escaped(status.deliveryError)}</small>
+        <small className="warning">Cannot notify {escaped(status.deliveryError)}</small>
       )}
       {status?.warnings.map((warning) => (
         <small key={warning} className="warning">

@@ -18,15 +18,14 @@ interface Props {
 }
 
 export function Firings({ rule, firings, total, isTest }: Props) {
-  // The window of a silence is empty, so its link also shows the last lines before it.
-  const windowMs = rule.windowMs + (rule.kind === AlertKind.SILENCE ? 3_600_000n : 0n);
+  const isSilence = rule.kind === AlertKind.SILENCE;
   const columns: Column<AlertFiring>[] = [
     {
       title: "Lines",
       cell: ({ group, query, sinceMs, untilMs }) => (
         <a
           className="wrap"
-          href={linesHref({ topics: rule.topics, query, windowMs }, sinceMs, untilMs)}
+          href={linesHref({ ...rule, query, isSilence }, sinceMs, untilMs)}
           // Leaving the page would discard a rule that is not saved.
           target={isTest ? "_blank" : undefined}
         >

@@ -92,7 +92,7 @@ function Status({ alert: { rule, status, mutedUntilMs, muteReason } }: { alert: 
         </Notice>
       )}
       {status?.deliveryError && (
-        <Notice tone="bad">Delivery failed: {escaped(status.deliveryError)}</Notice>
+        <Notice tone="bad">Cannot notify {escaped(status.deliveryError)}</Notice>
       )}
       <Warnings warnings={status?.warnings ?? []} />
       {mutedUntilMs > 0 && (
