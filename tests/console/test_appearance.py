@@ -5,12 +5,14 @@ import json
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin, Producer, TopicPartition
+from millstream import Admin, AlertRule, Producer, TopicPartition
 from tests.console.pages import PHONE, button, field, sign_in
+from tests.fakes.webhook import Webhook
 from tests.security.secured import secured_cluster
 
 TOPIC = "logs.a-service-with-a-name-that-is-wider-than-a-phone"
 GROUP = "a-group-with-a-name-that-is-wider-than-a-phone"
+RULE = "a-rule-with-a-name-that-is-wider-than-a-phone"
 DESKTOP = {"width": 1280, "height": 900}
 # The path of each page, a text that appears once it has loaded, and the buttons of its dialogs.
 PAGES = {
@@ -23,6 +25,9 @@ PAGES = {
     "chart": ("logs?tab=chart&by=@topic,level&stat=max(trace_id)", "Peak", []),
     "line": (f"logs?open={TOPIC}:0:3", "Traceback", ["Surrounding lines", "Whole trace"]),
     "no hits": ("logs?q=unheard", "No lines match", []),
+    "alerts": ("alerts", "Firing", []),
+    "rule": (f"alerts/{RULE}", "Show the lines", ["Edit"]),
+    "destinations": ("alerts?tab=destinations", "JSON webhook", ["Add a destination"]),
     "topics": ("topics", GROUP, ["Create a topic"]),
     "topic": (f"topics/{TOPIC}", GROUP, ["Send a record", "Add partitions", "Trim", "Delete"]),
     "settings": (
@@ -60,12 +65,17 @@ TRANSITIONS_END = """
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    with secured_cluster(tmp_path_factory.mktemp("keys"), 1, {"console.enable": True}) as secured:
+    with (
+        Webhook() as webhook,
+        secured_cluster(tmp_path_factory.mktemp("keys"), 1, {"console.enable": True}) as secured,
+    ):
         secured.create_topic(TOPIC)
         secured.set_password("ada", "a long enough password")
         secured.token("shipper", ("WRITE", f"topic:{TOPIC}"))
         client = {"bootstrap_servers": secured.addresses[0], "token": secured.admin_token}
         with Producer(**client) as producer, Admin(**client) as admin:
+            rule = AlertRule(RULE, [TOPIC], above=0, window_ms=3_600_000, group_by=["@topic"])
+            admin.create_alert(rule, webhook=webhook.url)
             for level in ("DEBUG", "INFO", "WARNING", "ERROR"):
                 line = {"level": level, "service": "shop", "message": "word " * 40, "trace_id": "7"}
                 producer.send(TOPIC, json.dumps(line | {"exception": "Error: " + "x" * 200}), "key")

@@ -37,6 +37,7 @@ _TESTS = (
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/test_config.py",  # pydantic
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj
+    f"{_SERVER}/runtime/test_http_client.py",  # httpx
     f"{_SERVER}/runtime/test_logs.py",  # structlog
     f"{_SERVER}/runtime/test_reflection.py",  # grpcio, grpcio-reflection
     f"{_SERVER}/runtime/web",  # h11, protobuf's JSON format
