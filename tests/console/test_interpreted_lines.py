@@ -105,7 +105,7 @@ def test_every_example_of_the_syntax_dialog_finds_a_line(page, cluster, send):
         "exception": "OSError",
         "paid_at": "2026-01-31T11:30:00-01:00",
     }
-    send("examples", [line, {"service": "mail"}])
+    send("examples", [line, {"service": "mail", "user": "ann", "message": "Order 7 failed"}])
     visit(page, "logs", topics="examples")
     queries = open_dialog(page, "Query syntax").locator("dt").all_text_contents()
     assert queries
