@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Self, Unpack
 
+from millstream._admin import alert_calls as _alerts
 from millstream._admin import cluster as _cluster
 from millstream._admin import groups as _groups
 from millstream._admin import log_dirs as _log_dirs
@@ -14,7 +15,15 @@ from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
 from millstream._admin import transactions as _transactions
-from millstream._admin.alert_calls import AlertCalls
+from millstream._admin.alerts.types import (
+    AlertBacktest,
+    AlertChange,
+    AlertDestination,
+    AlertEvent,
+    AlertInfo,
+    AlertRule,
+    SavedSearch,
+)
 from millstream._admin.monitoring_types import (
     BrokerUsage,
     ClusterHealth,
@@ -56,9 +65,10 @@ from millstream._client.config import AdminConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.options import AdminOptions
 from millstream._client.retry import Random
+from millstream._search.request import Time
 
 
-class AsyncAdmin(AlertCalls):
+class AsyncAdmin:
     """Manages the topics, groups, nodes, alerts and security of a cluster.
 
     Use it as ``async with AsyncAdmin(bootstrap_servers="…") as admin``, or call ``start`` and
@@ -580,3 +590,115 @@ class AsyncAdmin(AlertCalls):
     async def list_quotas(self) -> dict[QuotaEntity, dict[str, float]]:
         """Return the limits of each entity that has quotas."""
         return await _security.list_quotas(self._operation())
+
+    async def create_alert(
+        self,
+        rule: AlertRule,
+        *,
+        webhook: str | None = None,
+        slack: str | None = None,
+        alertmanager: str | None = None,
+    ) -> list[AlertChange]:
+        """Create a rule, which searches with the permissions of this client's user.
+
+        An administrator may also pass URLs to notify. Each one creates or reuses a destination.
+        Raises ResourceAlreadyExistsError, QuerySyntaxError or InvalidRequestError.
+        """
+        urls = {"webhook": webhook, "slack": slack, "alertmanager": alertmanager}
+        destinations = [
+            AlertDestination("", kind, url) for kind, url in urls.items() if url is not None
+        ]
+        return await self.apply_alerts([rule], destinations, create_only=True)
+
+    async def apply_alerts(
+        self,
+        rules: Iterable[AlertRule] = (),
+        destinations: Iterable[AlertDestination] = (),
+        *,
+        source: str = "",
+        prune: bool = False,
+        take_ownership: bool = False,
+        create_only: bool = False,
+        validate_only: bool = False,
+    ) -> list[AlertChange]:
+        """Create and replace rules and destinations atomically, and return the outcome for each.
+
+        Only administrators may pass destinations. One without a name is added to all ``rules``.
+        A replaced rule keeps its mute, and its owner unless ``take_ownership`` is set. ``prune``
+        deletes your other rules that were created with the same ``source``, such as a file's name.
+        """
+        return await _alerts.apply_alerts(
+            self._operation(),
+            rules,
+            destinations,
+            source=source,
+            prune=prune,
+            take_ownership=take_ownership,
+            create_only=create_only,
+            validate_only=validate_only,
+        )
+
+    async def list_alerts(self) -> list[AlertInfo]:
+        """Return the rules that you may see with their states, sorted by name."""
+        return await _alerts.list_alerts(self._operation())
+
+    async def describe_alert(self, name: str) -> AlertInfo:
+        """Return a rule with its state. Raises UnknownResourceError."""
+        return await _alerts.describe_alert(self._operation(), name)
+
+    async def test_alert(
+        self,
+        rule: AlertRule | str,
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        timeout: float | None = None,
+    ) -> AlertBacktest:
+        """Report when a rule, or the stored rule with this name, would have fired.
+
+        The default period is the last day. The test notifies nobody. For a test of many lines,
+        raise both ``timeout``, in seconds, and the setting request.timeout.ms.
+        """
+        return await _alerts.test_alert(self._operation(timeout), rule, since, until)
+
+    async def mute_alert(self, name: str, duration_ms: int, *, reason: str = "") -> int:
+        """Suppress the notifications of a rule, and return the time at which the mute expires."""
+        return await _alerts.mute_alert(self._operation(), name, duration_ms, reason)
+
+    async def unmute_alert(self, name: str) -> None:
+        """Let a rule notify again."""
+        await _alerts.unmute_alert(self._operation(), name)
+
+    async def delete_alert(self, name: str) -> None:
+        """Delete a rule. Its history and its destinations remain. Raises UnknownResourceError."""
+        await _alerts.delete_alert(self._operation(), name)
+
+    async def list_alert_history(
+        self, name: str = "", *, since: Time | None = None, limit: int = 100
+    ) -> list[AlertEvent]:
+        """Return the events of one rule or of all rules, newest first. ``limit`` can be 10,000."""
+        return await _alerts.list_alert_history(self._operation(), name, since, limit)
+
+    async def list_alert_destinations(self) -> list[AlertDestination]:
+        """Return the destinations without their URLs, sorted by name."""
+        return await _alerts.list_alert_destinations(self._operation())
+
+    async def test_alert_destination(self, name: str) -> str | None:
+        """Send a test notification. Return None if it was delivered, and otherwise the reason."""
+        return await _alerts.test_alert_destination(self._operation(), name)
+
+    async def delete_alert_destination(self, name: str) -> None:
+        """Delete a destination. Raises InvalidRequestError while a rule uses it."""
+        await _alerts.delete_alert_destination(self._operation(), name)
+
+    async def save_search(self, search: SavedSearch, *, replace: bool = False) -> None:
+        """Store a search, which the console then lists. Raises ResourceAlreadyExistsError."""
+        await _alerts.save_search(self._operation(), search, replace)
+
+    async def list_saved_searches(self) -> list[SavedSearch]:
+        """Return the saved searches that you may see, sorted by name."""
+        return await _alerts.list_saved_searches(self._operation())
+
+    async def delete_saved_search(self, name: str) -> None:
+        """Delete a saved search. Raises UnknownResourceError."""
+        await _alerts.delete_saved_search(self._operation(), name)

@@ -57,15 +57,13 @@ def create(
         bool, typer.Option("--replace", help="Replace the rule if it exists.")
     ] = False,
 ) -> None:
-    r"""Create an alert rule.
+    """Create an alert rule.
 
     The rule searches with your permissions. Only an administrator may pass a URL, which creates or
     reuses a destination. Other users name a destination with `--to`. For example:
 
-        millstream alert create errors @logs 'service=shop level>=error' \
-          --above 10 --within 5m --webhook https://example.com/hook
-        millstream alert create slow @logs --stats 'p95(duration_ms)' \
-          --above 500 --by path --to oncall
+        millstream alert create errors @logs level=error --above 10 --slack URL
+        millstream alert create slow @logs --stats 'p95(ms)' --above 500
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall
     """
