@@ -5,7 +5,16 @@ from itertools import islice
 
 import pytest
 
-from millstream import Admin, NewTopic, Producer, Search, SearchHit, search, search_patterns
+from millstream import (
+    Admin,
+    NewTopic,
+    Producer,
+    Search,
+    SearchHit,
+    search,
+    search_fields,
+    search_patterns,
+)
 from millstream_server.local_cluster.plan import NodePlan
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer, partitions, wait_in_sync
@@ -90,6 +99,18 @@ def test_patterns_count_every_line_once_if_a_leader_is_killed(cluster: LocalClus
         bootstrap_servers=cluster.bootstrap_servers,
     )
     assert [pattern.count for pattern in found] == [STORED]
+
+
+def test_fields_count_every_line_once_if_a_leader_is_killed(cluster: LocalCluster) -> None:
+    victims = [cluster.node_by_id(partitions(cluster)[0].leader_id or 0).name]
+    [messages] = search_fields(
+        TOPIC,
+        "stored",
+        fields="message",
+        on_progress=lambda _: victims and cluster.kill(victims.pop()),
+        bootstrap_servers=cluster.bootstrap_servers,
+    )
+    assert (messages.lines, messages.distinct_values) == (STORED, STORED)
 
 
 def check_tail(
