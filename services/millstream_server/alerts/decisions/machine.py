@@ -18,6 +18,9 @@ from millstream_server.runtime.text.time_formats import format_duration
 
 #: A longer interruption is replayed only in part.
 REPLAY_MS = 3_600_000
+# The limit once a failure has been reported. All rules keep their lines in detail for as long as
+# any rule waits, so one unavailable partition would otherwise use up their memory.
+_FAILED_REPLAY_MS = 300_000
 #: How long a failover may take. A longer interruption is an outage.
 FAILOVER_MS = 10_000
 
@@ -132,14 +135,15 @@ class RuleMachine:
         if state.rule.kind == "silence" and (is_late or state.evaluated_ms < up_since_ms):
             note_outage(state, state.evaluated_ms, now_ms if is_late else up_since_ms)
             self.has_changed = True
-        if behind_ms <= REPLAY_MS:
+        replay_ms = REPLAY_MS if state.failure is None else _FAILED_REPLAY_MS
+        if behind_ms <= replay_ms:
             return
         if state.failure is None:  # Only the history reports this, because it is over.
             message = f"no broker evaluated it for {format_duration(behind_ms)}"
             skipped = Alert(role="failure", since_ms=state.evaluated_ms, message=message)
             self.events.append(self.announcer.event(skipped, "firing", state.evaluated_ms))
             self.announcer.resolve(skipped, now_ms)
-        state.evaluated_ms = now_ms - REPLAY_MS
+        state.evaluated_ms = now_ms - replay_ms
 
     def advance(self, values: Values, now_ms: int) -> Iterator[None]:
         """Decide the windows that have ended by ``now_ms``."""
