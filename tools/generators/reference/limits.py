@@ -24,7 +24,8 @@ from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPOR
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.queries import request, scope, totals
-from millstream_server.logs.queries.fields import call, pruning
+from millstream_server.logs.queries.fields import call
+from millstream_server.logs.queries.fields.tallying import pruning
 from millstream_server.logs.queries.fields.totals import _LISTED_BYTES_MAX
 from millstream_server.logs.queries.language import parser
 from millstream_server.logs.queries.patterns import listing

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.queries.fields.members import NAME_LENGTH_MAX
+from millstream_server.logs.queries.fields.tallying.members import NAME_LENGTH_MAX
 from millstream_server.logs.queries.fields.totals import FieldTotals
 from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.callers import Caller

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field
-from millstream_server.logs.queries.fields.members import PREFIXES
-from millstream_server.logs.queries.fields.pruning import (
+from millstream_server.logs.queries.fields.tallying.members import PREFIXES
+from millstream_server.logs.queries.fields.tallying.pruning import (
     SPELLINGS_MAX,
     identity,
     surplus_fields,

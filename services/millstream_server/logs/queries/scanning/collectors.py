@@ -41,7 +41,7 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
     """Return the collector that a request selects."""
     if request.HasField("list_fields"):
         # A worker that only searches need not load numpy.
-        from millstream_server.logs.queries.fields.collector import FieldCollector
+        from millstream_server.logs.queries.scanning.field_counts import FieldCollector
 
         return FieldCollector(request)
     if request.HasField("signatures"):

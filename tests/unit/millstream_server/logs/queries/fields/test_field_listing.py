@@ -11,11 +11,13 @@ from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.logs.queries.fields import collector, pruning, totals
+from millstream_server.logs.queries.fields import totals
 from millstream_server.logs.queries.fields.call import list_fields
+from millstream_server.logs.queries.fields.tallying import pruning
 from millstream_server.logs.queries.language.groups import labels_of
 from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.language.values import digest
+from millstream_server.logs.queries.scanning import field_counts
 from tests.fakes.disguised_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
@@ -184,7 +186,7 @@ async def test_completion_counts_only_the_named_fields_and_the_values_with_a_tex
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_counts_are_within_their_errors_when_values_and_fields_are_dropped(seed, monkeypatch):
-    monkeypatch.setattr(collector, "_SENT_PER_FIELD_MAX", 15)
+    monkeypatch.setattr(field_counts, "_SENT_PER_FIELD_MAX", 15)
     monkeypatch.setattr(totals, "_VALUES_KEPT_PER_FIELD", 8)
     monkeypatch.setattr(pruning, "FIELDS_MAX", 12)
     random = Random(seed)

@@ -11,7 +11,7 @@ from millstream_server.logs.line.fields import Fields, Line
 from millstream_server.logs.line.formats.json_object import gathered
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON, KEYED_ROWS, MESSAGE
-from millstream_server.logs.queries.fields.members import (
+from millstream_server.logs.queries.fields.tallying.members import (
     NAME_LENGTH_MAX,
     Member,
     Part,

@@ -12,16 +12,16 @@ import numpy as np
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line, as_text
 from millstream_server.logs.line.folding import fold
-from millstream_server.logs.queries.fields.lookup import fields_in
-from millstream_server.logs.queries.fields.members import is_constant
-from millstream_server.logs.queries.fields.pruning import (
+from millstream_server.logs.queries.fields.tallying.lookup import fields_in
+from millstream_server.logs.queries.fields.tallying.members import is_constant
+from millstream_server.logs.queries.fields.tallying.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
     identity,
     surplus_fields,
     values_per_field,
 )
-from millstream_server.logs.queries.fields.records import Records
+from millstream_server.logs.queries.fields.tallying.records import Records
 from millstream_server.logs.queries.language.groups import label_for
 from millstream_server.logs.queries.language.values import ABBREVIATION_LENGTH
 from millstream_server.logs.queries.scanning.source import Candidate

@@ -25,8 +25,8 @@ from millstream_server.logs.line.levels import (
     rank_of,
     usual_name,
 )
-from millstream_server.logs.queries.fields.members import Member, is_constant
-from millstream_server.logs.queries.fields.records import HEADERS, Records
+from millstream_server.logs.queries.fields.tallying.members import Member, is_constant
+from millstream_server.logs.queries.fields.tallying.records import HEADERS, Records
 from millstream_server.logs.queries.language.numbers import number_in
 from millstream_server.logs.queries.language.values import digest
 

@@ -1,0 +1,1 @@
+"""Finds the fields of many records at once, and limits their number. No I/O."""
