@@ -88,7 +88,7 @@ def interrupted(kind):
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_state_of_version_1_continues_with_the_same_ids(kind):
     world = interrupted(kind)
-    world.stored = msgspec.msgpack.decode((GOLDEN / f"state-1-{kind}.msgpack").read_bytes())
+    world.stored = msgspec.msgpack.decode((GOLDEN / f"state-1-{kind}.bin").read_bytes())
     world.fail_over()
     world.log(36, "shop")
     assert [sent[0] for sent in world.run(35 if kind != "silence" else 40)] == [
