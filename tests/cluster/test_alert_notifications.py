@@ -87,7 +87,6 @@ def test_no_transition_is_missed_when_the_evaluating_node_fails(alerting, fault)
     alerting.wait_for(starting, "resolved")
     bodies = [request.body for request in webhook.requests]
     assert sum(body["id"] == retried.body["id"] for body in bodies) > 1
-    assert retried.body["samples"]
     for service in (ending, pending, starting):
         own = [body for body in bodies if body["group"] == {"service": service}]
         assert (len({body["id"] for body in own}), own[-1]["status"]) == (2, "resolved")

@@ -45,8 +45,7 @@ class Dispatcher:
         is_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         """Nothing is sent while ``is_leader`` is false, so that a node that was frozen or isolated
-        does not retry a firing after its successor has sent the resolution. Other threads call it
-        too."""
+        does not retry a firing after its successor has sent the resolution."""
         self._is_leader = is_leader
         self._destination_of = destination_of
         self._on_outcome = on_outcome

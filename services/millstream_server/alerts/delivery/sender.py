@@ -18,7 +18,7 @@ class Sender:
     """Posts to destinations. It trusts the system's CAs, and those in ``ca_file``."""
 
     def __init__(self, ca_file: str, may_send: Callable[[], bool] = lambda: True) -> None:
-        """``may_send`` is called on another thread, after connecting."""
+        """``may_send`` is called on the event loop, after connecting."""
         self._may_send = may_send
         self._ca_file = ca_file
         self._tls: ssl.SSLContext | None = None
@@ -27,12 +27,18 @@ class Sender:
         self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
     ) -> Failure | None:
         """Send one request. Only an Alertmanager accepts several notifications in it."""
+        loop = asyncio.get_running_loop()
         result: Future[Failure | None] = Future()
+
+        def may_send() -> bool:
+            permission: Future[bool] = Future()
+            loop.call_soon_threadsafe(lambda: permission.set_result(self._may_send()))
+            return permission.result(_TIMEOUT_S)
 
         def run() -> None:
             if result.set_running_or_notify_cancel():
                 try:
-                    result.set_result(self._post(destination, notifications, wall_ms))
+                    result.set_result(self._post(destination, notifications, wall_ms, may_send))
                 except Exception as error:  # noqa: BLE001 - its message could contain the URL
                     result.set_result(Failure(f"sending failed ({type(error).__name__})"))
 
@@ -59,7 +65,11 @@ class Sender:
         return failure.reason if failure else ""
 
     def _post(
-        self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
+        self,
+        destination: Destination,
+        notifications: Sequence[Notification],
+        wall_ms: int,
+        may_send: Callable[[], bool],
     ) -> Failure | None:
         url, headers = destination.url, {"Content-Type": "application/json"}
         if destination.kind == "alertmanager":
@@ -76,7 +86,7 @@ class Sender:
                 body,
                 tls=self._tls_context,
                 timeout_s=_TIMEOUT_S,
-                is_wanted=self._may_send,
+                is_wanted=may_send,
             )
         except http_client.RequestError as error:
             self._tls = None  # the next attempt reads renewed CAs

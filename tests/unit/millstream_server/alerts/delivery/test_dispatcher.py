@@ -1,5 +1,6 @@
 """Notifications reach receivers on loopback, despite failures."""
 
+import asyncio
 import logging
 import ssl
 import threading
@@ -23,12 +24,14 @@ FIRING, RESOLVED = notification(), notification(status="resolved")
 class Deliveries(dispatcher.Dispatcher):
     def __init__(self):
         self.destinations, self.outcomes, self.clock = {}, [], ManualClock()
+        self.loop = asyncio.get_running_loop()
         self.leads, self.leader_checks = True, 0
         super().__init__(
             self.destinations.get, self.outcomes.append, self.clock, Random(1), is_leader=self.check
         )
 
     def check(self):
+        assert asyncio.get_running_loop() is self.loop
         self.leader_checks += 1
         return self.leads
 
