@@ -103,6 +103,7 @@ def keep(name: str, working: Path) -> None:
         ports.close()
     if not stopped:
         raise RuntimeError(f"the node did not stop: see {node.log_path}")
+    (working / "data" / "ballast").unlink()  # random bytes, which a node writes again
     folder = RELEASED / name
     folder.mkdir(parents=True)
     with tarfile.open(folder / "data.tgz", "w:gz") as packed:

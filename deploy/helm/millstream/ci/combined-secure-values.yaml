@@ -24,4 +24,4 @@ provisioning:
     destinations:
       - {name: oncall, kind: slack, urlSecret: oncall-url}
     rules:
-      - {name: errors, topics: otlp-logs, query: level>=error, above: 10}
+      - {name: errors, topics: otlp-logs, query: error, above: 10}

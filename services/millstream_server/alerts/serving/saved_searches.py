@@ -75,7 +75,8 @@ class SavedSearchServicer:
 
 
 def _searched(request: pb.SaveSearchRequest) -> list[Resource]:
-    return [*topics(filter(names_topic, request.search.topics[:ENTRIES_MAX])), ANY_TOPIC]
+    named = [name for name in request.search.topics[:ENTRIES_MAX] if names_topic(name)]
+    return [*topics(named), ANY_TOPIC]
 
 
 SAVED_SEARCH_SERVICE = Service(
