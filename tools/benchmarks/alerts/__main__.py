@@ -1,0 +1,37 @@
+"""Runs the parts of ``make bench NAME=alerts``.
+
+Variables:
+
+- ONLY: the parts to run, separated by commas.
+- SECONDS: the duration of each measurement of ``cpu``.
+- PARTITIONS: the number of partitions of each topic in ``cpu``.
+"""
+
+import os
+import signal
+import sys
+from collections.abc import Callable
+
+from tests.cluster.request_cost.versions import BenchmarkError
+from tools.benchmarks.alerts import cpu
+from tools.benchmarks.report import Report
+
+_PARTS: dict[str, Callable[[Report], None]] = {"cpu": cpu.measure}
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
+    chosen = (os.environ.get("ONLY") or ",".join(_PARTS)).split(",")
+    if unknown := [part for part in chosen if part not in _PARTS]:
+        sys.exit(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(_PARTS)}")
+    report = Report()
+    try:
+        for part in chosen:
+            _PARTS[part](report)
+    except BenchmarkError as error:
+        sys.exit(str(error))
+    report.print()
+
+
+if __name__ == "__main__":
+    main()
