@@ -25,7 +25,7 @@ from millstream_server.runtime.system.production import SystemClock
 from millstream_server.runtime.text.log_topics import LogTopics
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.stored_batches import framed, stored_batch
-from tests.waiting import LIMIT_S
+from tests.waiting import LIMIT_S, until
 
 START_MS = NOW_MS - NOW_MS % 3_600_000
 STEP_MS = 5000
@@ -106,8 +106,7 @@ class Node:
 
     async def search_span(self, request, *_, **__):
         self._cluster.requests.append(request)
-        while self._cluster.holds(request):
-            await asyncio.sleep(0.005)
+        await until(lambda: not self._cluster.holds(request))
         return await (await self._log(request)).scan(request, self._cluster.is_late)
 
     async def _log(self, wanted):
@@ -188,3 +187,8 @@ class StandingCluster:
     async def search(self, **fields):
         responses = Searches(self.context).search(SearchRequest(**fields), self.caller)
         return [response async for response in responses]
+
+
+def outcome(window):
+    """Return the number of a window's lines, followed by the kinds of its gaps."""
+    return sum(each.count for each in window.groups.values()), *(gap.kind for gap in window.gaps)

@@ -27,11 +27,12 @@ class Series:
         self.reader: Reader | None = None
         #: The gaps of every window, such as a missing topic.
         self.problems: Sequence[Gap] = (_NOT_STARTED,)
+        self.topic_warnings: list[str] = []
 
     @property
     def warnings(self) -> list[str]:
         """Sentences that explain why the query may not count the lines that its author meant."""
-        return [] if self.reader is None else self.reader.warnings()
+        return [] if self.reader is None else self.reader.warnings() + self.topic_warnings
 
     @property
     def rejection(self) -> str:

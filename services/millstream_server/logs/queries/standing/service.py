@@ -50,11 +50,20 @@ class StandingQueries:
         self._progress.begin_round(now_ms, oldest_end_ms)
         self._calls.proceed()
 
-    async def settled(self, name: str, timeout_s: float) -> None:
-        """Wait until the latest window of a query waits for no read, or until the timeout."""
+    def prefer(self, name: str) -> None:
+        """Let a query with a short window load it before the other queries."""
+        series = self._progress.series.get(name)
+        if series is not None and series.reader is not None and not series.reader.is_preferred:
+            series.reader.is_preferred = True
+            self._calls.regroup()
+
+    async def settled(self, name: str, timeout_s: float) -> bool:
+        """Wait until the latest window of a query waits for no read. False: it timed out."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._calls.settled(name, _PATIENCE_MS)
+                return True
+        return False
 
     async def read_lines(self, lines: Sequence[LineRef], timeout_s: float) -> list[SearchHit]:
         """Return the interpreted text of lines, except those that cannot be read in time. The

@@ -49,6 +49,7 @@ class Calls:
         self._is_due = asyncio.Event()
         self._changed = asyncio.Event()
         self._crash: BaseException | None = None
+        self._must_regroup = False
         self._is_closed = False
 
     def proceed(self) -> None:
@@ -66,10 +67,16 @@ class Calls:
             self._image, self._image_changed_ms = self._routing.image, self._now_ms()
         self._enqueue(self._progress.select(self._image))
 
+    def regroup(self) -> None:
+        """Act on a newly preferred query. Queries that are preferred together share their scans."""
+        self._must_regroup = True
+        self._is_due.set()
+
     async def settled(self, name: str, patience_ms: int) -> None:
         """Wait while ``Progress.is_waiting``. Raises the error of a crashed task."""
         self.proceed()
-        while not self._is_closed and self._progress.is_waiting(name, patience_ms):
+        round_ms = self._progress.round_ms
+        while not self._is_closed and self._progress.is_waiting(name, round_ms, patience_ms):
             await self._changed.wait()
             if self._crash is not None:
                 raise self._crash
@@ -86,6 +93,10 @@ class Calls:
         while True:
             self._is_due.clear()
             self._select()
+            if self._must_regroup:
+                self._must_regroup, now_ms = False, self._progress.round_ms
+                waiting = [scan for queue in self._queues.values() for scan in queue.take_stored()]
+                self._enqueue([part for scan in waiting for part in scan.regrouped(now_ms)])
             has_failures = self._start_polls() | self._retry_scans()
             self._notify()
             await asyncio.sleep(_NOTIFY_S)

@@ -90,10 +90,9 @@ class Coverage:
             return failure is None or failure.duration_ms < patience_ms
 
         return any(
-            chunk.concerns(start_ms, end_ms) and is_hopeful(chunk.failure)
-            for chunk in self.pending
+            chunk.concerns(start_ms, end_ms) and is_hopeful(chunk.failure) for chunk in self.pending
         ) or any(
-            partition.polled_ms != round_ms and is_hopeful(partition.failure)
+            partition.polled_ms < round_ms and is_hopeful(partition.failure)
             for partition in self.partitions
         )
 

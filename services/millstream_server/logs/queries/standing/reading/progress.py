@@ -12,7 +12,7 @@ from millstream_server.logs.queries.standing.reading.coverage import transaction
 from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Partition
 from millstream_server.logs.queries.standing.reading.reader import Reader
 from millstream_server.logs.queries.standing.reading.scans import Scan, next_scans
-from millstream_server.logs.queries.standing.reading.topics import select_topics
+from millstream_server.logs.queries.standing.reading.topics import retention_warnings, select_topics
 from millstream_server.logs.queries.standing.series import Series
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -100,15 +100,15 @@ class Progress:
         """Return the scans with which the queries reach the reported end of a partition."""
         return next_scans(partition, self._readers(), self.round_ms, self._until_ms)
 
-    def is_waiting(self, name: str, patience_ms: int) -> bool:
-        """True if reads may still complete the query's latest window, or any window of the past."""
+    def is_waiting(self, name: str, round_ms: int, patience_ms: int) -> bool:
+        """True if reads may still complete the window of a round, or any window of the past."""
         if (series := self.series.get(name)) is None:
             return False
         if series.reader is None:
             return name not in self._selected
-        end_ms = self.round_ms - self.round_ms % series.query.step_ms
+        end_ms = round_ms - round_ms % series.query.step_ms
         start_ms = series.grid.window_start_ms(end_ms) if self.is_live else series.reader.since_ms
-        return series.reader.coverage.is_waiting(start_ms, end_ms, self.round_ms, patience_ms)
+        return series.reader.coverage.is_waiting(start_ms, end_ms, round_ms, patience_ms)
 
     def limit_memory(self) -> None:
         """Cut the largest results until all fit, so that one query cannot displace the others."""
@@ -137,6 +137,7 @@ class Progress:
             series.reset()
         series.reader = series.reader or Reader(series.query, self._oldest_end_ms)
         series.problems = gaps
+        series.topic_warnings = retention_warnings(topics, series.query.window_ms)
         for partition in partitions:
             series.reader.coverage.include(partition)
 

@@ -41,12 +41,14 @@ class Reader:
         self.is_active = True
         #: The query is scanned on its own until this time.
         self.slow_until_ms = NEVER_MS
+        #: The stored lines of the query's windows are read before those of other queries.
+        self.is_preferred = False
         self.age(oldest_end_ms)
 
     def age(self, oldest_end_ms: int) -> None:
         """Forget the details that only windows with an earlier end need."""
         query, tiers = self._query, self._grid.tiers(oldest_end_ms)
-        #: No window needs earlier lines.
+        #: No lookback needs earlier lines.
         self.since_ms = tiers[0].start_ms
         #: This query's part of the request for a scan.
         self.request = pb.StandingCount(
@@ -57,7 +59,8 @@ class Reader:
             tiers=[tier._asdict() for tier in tiers],
         )
         self.buckets.age(tiers)
-        start_ms = self._grid.window_start_ms(oldest_end_ms)
+        #: Only lookbacks need earlier lines.
+        self.start_ms = start_ms = self._grid.window_start_ms(oldest_end_ms)
         self.coverage.age(start_ms)
         self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
 

@@ -4,20 +4,19 @@ Each kind of scan has its own share of the calls, so none can starve another:
 
 - The new records of a round, which are few, are scanned in the order of their arrival.
 - Stored records and backlogs are scanned newest first, so short windows become complete first.
+  Preferred queries go ahead, because a few queries load much faster than all of them.
 - Slow queries take turns.
 """
 
 from collections import Counter
 from heapq import heappop, heappush
 from itertools import count
-from typing import Literal
 
 from millstream_server.logs.queries.standing.reading.reader import Reader
-from millstream_server.logs.queries.standing.reading.scans import Scan
+from millstream_server.logs.queries.standing.reading.scans import Kind, Scan
 
-_Kind = Literal["new", "stored", "slow"]
-_CALLS_MAX: dict[_Kind, int] = {"new": 32, "stored": 2, "slow": 1}
-_Heap = list[tuple[int, int, Scan]]
+_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 2, "slow": 1}
+_Heap = list[tuple[bool, int, int, Scan]]
 
 
 class ScanQueue:
@@ -25,17 +24,21 @@ class ScanQueue:
 
     def __init__(self) -> None:
         # The heaps of one kind take turns. Only slow queries have their own.
-        self._heaps: dict[_Kind, dict[Reader | None, _Heap]] = {kind: {} for kind in _CALLS_MAX}
-        self._running: dict[Scan, _Kind] = {}
-        self._calls: Counter[_Kind] = Counter()
+        self._heaps: dict[Kind, dict[Reader | None, _Heap]] = {kind: {} for kind in _CALLS_MAX}
+        self._running: dict[Scan, Kind] = {}
+        self._calls: Counter[Kind] = Counter()
         self._numbers = count()
 
     def add(self, scan: Scan) -> None:
         """Add a waiting scan."""
-        is_new = scan.chunk.is_new and not scan.is_rest
-        kind: _Kind = "slow" if scan.is_slow else "new" if is_new else "stored"
-        heap = self._heaps[kind].setdefault(scan.readers[0] if scan.is_slow else None, [])
-        heappush(heap, (0 if kind == "new" else -scan.chunk.bound_ms, next(self._numbers), scan))
+        kind: Kind = "stored" if scan.kind == "preferred" else scan.kind
+        heap = self._heaps[kind].setdefault(scan.readers[0] if kind == "slow" else None, [])
+        age = 0 if kind == "new" else -scan.chunk.bound_ms
+        heappush(heap, (scan.kind != "preferred", age, next(self._numbers), scan))
+
+    def take_stored(self) -> list[Scan]:
+        """Remove and return the waiting scans of stored records."""
+        return [entry[-1] for entry in sorted(self._heaps["stored"].pop(None, []))]
 
     def start(self) -> Scan | None:
         """Return a scan that may start now."""

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal
 
 from msgspec.structs import replace
 
@@ -18,20 +19,20 @@ _QUERIES_PER_SCAN = 256
 _SLOW_MS = 60_000
 # The broker adds this many tallies in about two milliseconds.
 _TALLIES_PER_STEP = 200
+# A query that reaches further back is not preferred, because the others would wait too long.
+_PREFERRED_MS_MAX = 20 * 60_000
+
+#: Determines when a scan runs, as ``scan_queue`` describes.
+Kind = Literal["new", "preferred", "stored", "slow"]
 
 
 class Scan:
     """A chunk, and the queries that wait for it."""
 
-    def __init__(
-        self, chunk: Chunk, readers: Sequence[Reader], *, is_slow: bool, is_rest: bool
-    ) -> None:
+    def __init__(self, chunk: Chunk, readers: Sequence[Reader], kind: Kind) -> None:
         self.chunk = chunk
         self.readers = readers
-        #: The only query has been too slow to share a scan.
-        self.is_slow = is_slow
-        #: An earlier scan has left the chunk over.
-        self.is_rest = is_rest
+        self.kind = kind
         # For each query, a request that has only its own probes.
         self._probes: list[pb.SearchSpanRequest] = []
         for reader in readers:
@@ -91,6 +92,12 @@ class Scan:
                 reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
                 yield
 
+    def regrouped(self, now_ms: int) -> list["Scan"]:
+        """Replace this waiting scan, because some of its queries may have become preferred."""
+        for reader in self.readers:
+            reader.coverage.finish(self.chunk)
+        return _scans(self.chunk, self.readers, now_ms, is_rest=True)
+
     def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["Scan"]:
         """Replace this scan with the scans of the records that it has left over."""
         chunk, scans = replace(self.chunk, failure=None), []
@@ -102,12 +109,14 @@ class Scan:
                 stopped[result.stop_offset].append(reader)
         start = max((rest.end_offset for rest in response.remaining), default=chunk.offsets.start)
         for stop, readers in stopped.items():
-            scans += _scans(replace(chunk, offsets=range(start, stop)), readers, now_ms, True)
+            scans += _scans(
+                replace(chunk, offsets=range(start, stop)), readers, now_ms, is_rest=True
+            )
         for rest in reversed(response.remaining):
             part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
             if rest.HasField("bound_ms"):
                 part.bound_ms = min(part.bound_ms, rest.bound_ms)
-            scans += _scans(part, self.readers, now_ms, True)
+            scans += _scans(part, self.readers, now_ms, is_rest=True)
         for reader in self.readers:
             reader.coverage.finish(self.chunk)
         return scans
@@ -154,17 +163,28 @@ def _needs(reader: Reader, chunk: Chunk) -> bool:
 
 
 def _scans(
-    chunk: Chunk, readers: Iterable[Reader], now_ms: int, is_rest: bool = False
+    chunk: Chunk, readers: Iterable[Reader], now_ms: int, *, is_rest: bool = False
 ) -> list[Scan]:
     if not (chunk.offsets and chunk.times_ms):
         return []
-    needy = [reader for reader in readers if _needs(reader, chunk)]
-    fast = [reader for reader in needy if reader.slow_until_ms <= now_ms]
-    return [
-        Scan(replace(chunk), fast[at : at + _QUERIES_PER_SCAN], is_slow=False, is_rest=is_rest)
-        for at in range(0, len(fast), _QUERIES_PER_SCAN)
-    ] + [
-        Scan(replace(chunk), [reader], is_slow=True, is_rest=is_rest)
-        for reader in needy
-        if reader.slow_until_ms > now_ms
-    ]
+    members: defaultdict[Kind, list[Reader]] = defaultdict(list)
+    for reader in readers:
+        if _needs(reader, chunk):
+            members[_kind(reader, chunk, now_ms, is_rest=is_rest)].append(reader)
+    scans = []
+    for kind, alike in members.items():
+        size = 1 if kind == "slow" else _QUERIES_PER_SCAN
+        scans += [
+            Scan(replace(chunk), alike[at : at + size], kind) for at in range(0, len(alike), size)
+        ]
+    return scans
+
+
+def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_rest: bool) -> Kind:
+    if reader.slow_until_ms > now_ms:
+        return "slow"
+    if chunk.is_new:
+        return "stored" if is_rest else "new"
+    is_short = reader.start_ms >= now_ms - _PREFERRED_MS_MAX
+    is_preferred = reader.is_preferred and is_short and chunk.bound_ms >= reader.start_ms
+    return "preferred" if is_preferred else "stored"

@@ -30,3 +30,13 @@ def select_topics(
         else:
             topics[entry] = topic
     return list(topics.values()), gaps
+
+
+def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:
+    """Return a warning if a topic is set to delete lines that are still in the window."""
+    return [
+        f"The window is longer than the retention.ms of {topic.name}, so it lacks the deleted "
+        "lines in a test and after a failover."
+        for topic in topics
+        if (text := topic.configs.get("retention.ms", "")).isdecimal() and int(text) < window_ms
+    ][:1]

@@ -70,7 +70,7 @@ class SharedRows(ABC):
         return wanted & self._is_old
 
 
-#: Some rows, and the index of the source's block that has the first of them.
+#: Some rows, and the index of the source's block that has the last of them.
 Step = tuple[SharedRows, int]
 
 
@@ -115,7 +115,7 @@ def decoded_steps(
     """Yield the selected records of a source, the last first. Small batches are joined, because
     each step has a fixed cost for each query."""
     found: list[Candidate] = []
-    size_bytes = first_index = 0
+    size_bytes = last_index = 0
     since_ms, until_ms = selection.times_ms.start, selection.times_ms.stop
     for index, decode in source.blocks(selection):
         try:
@@ -123,14 +123,15 @@ def decoded_steps(
                 if not since_ms <= candidate[0] < until_ms:
                     continue
                 if len(found) >= _ROWS_MAX or size_bytes >= _BYTES_MAX:
-                    yield _DecodedRows(topic, found[::-1], names), first_index
+                    yield _DecodedRows(topic, found[::-1], names), last_index
                     found, size_bytes = [], 0
+                last_index = last_index if found else index
                 found.append(candidate)
-                size_bytes, first_index = size_bytes + len(candidate[4][3] or b""), index
+                size_bytes += len(candidate[4][3] or b"")
         except ValueError as error:
             on_undecodable(source.offsets(range(index, index + 1)).start, str(error))
     if found:
-        yield _DecodedRows(topic, found[::-1], names), first_index
+        yield _DecodedRows(topic, found[::-1], names), last_index
 
 
 def _content(record: Fields) -> bytes:

@@ -47,10 +47,10 @@ def shared_scan(
     probes = Probes(request, times_ms)
     counts = _counts(request, response)
     names = sorted({name for count in counts for name in count.field_names})
-    end_offset, blocks = offsets.stop, range(0)
+    end_offset = offsets.stop
     for rows, index in steps(Selection(offsets, times_ms, "", True), request.topic, names):
-        if blocks and (is_late() or not counts):
-            rest = range(offsets.start, end_offset)
+        if end_offset < offsets.stop and (is_late() or not counts):
+            rest, blocks = range(offsets.start, end_offset), range(index + 1)
             response.searched_bytes -= source.size_bytes(blocks)
             response.remaining.add(
                 start_offset=rest.start,
@@ -59,7 +59,7 @@ def shared_scan(
             )
             break
         counts = _count(rows, end_offset, counts, probes, response.ByteSize())
-        end_offset, blocks = int(rows.offsets[0]), range(index + 1)
+        end_offset = rows.offsets.item(0)
     probes.finish(source, response.probes)
     return response
 

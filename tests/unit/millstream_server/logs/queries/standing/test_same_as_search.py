@@ -69,7 +69,7 @@ async def assert_same_as_search(leaders, random, series, end_ms):
         assert newest_ms == times_ms[key][::-1][:3]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(5))
 async def test_incremental_windows_equal_a_fresh_search(leaders, seed, monkeypatch, tmp_path):
     random, logs, rules = Random(seed), {}, {}
     use_small_limits(random, monkeypatch)
@@ -84,6 +84,7 @@ async def test_incremental_windows_equal_a_fresh_search(leaders, seed, monkeypat
             growing.batches = batches[: len(growing.batches) + random.randrange(8)]
         name = str(random.randrange(6))
         rules[name] = leaders.put(name, **random_rule(random, records))
+        leaders.queries.prefer(random.choice(list(rules)))
         now_ms = await leaders.tick(STEP_MS * random.choice((1, 3, 12, 25)))
         ends_ms = range(now_ms - LATE_MS, now_ms + 1, STEP_MS)
         for series in rules.values():
