@@ -20,6 +20,8 @@ _DOCS = Path(__file__).resolve().parents[3] / "docs" / "images"
 _WARM_UP_S = 60
 _SETTLE_MS = 700
 _ERRORS = "logs?topics=@logs&q=level>=warning&since=1h"
+_PATTERNS = "logs?topics=@logs&tab=patterns"
+_CHART = "logs?topics=@logs&q=service=gateway&tab=chart&stat=p95(duration_ms)&by=path&top=5"
 
 
 class Look(NamedTuple):
@@ -39,7 +41,11 @@ LOOKS = {
 def _click(*names: str) -> Callable[[Page], None]:
     def click(page: Page) -> None:
         for name in names:
-            page.get_by_role("button", name=re.compile(name)).first.click()
+            # The sidebar has buttons with the same values as the lines.
+            text = re.compile(f"^(?!Show only|Exclude).*{name}")
+            page.get_by_role("button", name=text).or_(
+                page.get_by_role("link", name=text)
+            ).first.click()
 
     return click
 
@@ -55,14 +61,20 @@ class Shot(NamedTuple):
 
 
 HEALTHY = (
-    Shot("logs", "logs?topics=@logs", in_docs="light"),
-    Shot("line", "logs?topics=@logs&q=timeout", _click("ERROR"), "dark"),
+    Shot("logs", _PATTERNS, in_docs="light"),
+    Shot("lines", "logs?topics=@logs&columns=level,service,duration_ms"),
+    Shot("line", _PATTERNS, _click("PoolTimeout", "ERROR"), "dark"),
+    Shot("chart", _CHART, in_docs="dark"),
+    Shot("table", f"{_CHART}&as=table"),
+    Shot("fields", f"{_ERRORS}&sidebar=1&wrap=1"),
+    Shot("saved", _ERRORS, _click("Saved searches")),
     Shot("trace", "logs?q=request_id=7f3a", _click("ERROR", "Whole trace"), "light"),
     Shot("surroundings", f"{_ERRORS}&view=json", _click("ERROR", "Surrounding lines")),
     Shot("json", f"{_ERRORS}&view=json", _click("ERROR")),
     Shot("live", "logs?live=1&since=5m"),
     Shot("no-hits", "logs?q=service:shop"),
     Shot("syntax-error", "logs?q=level=>error"),
+    Shot("alerts", "alerts"),
     Shot("topics", "topics"),
     Shot("create", "topics", _click("Create a topic")),
     Shot("settings", "topics/orders?tab=settings"),

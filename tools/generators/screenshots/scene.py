@@ -21,7 +21,6 @@ _LOG_TOPICS = [f"logs.{service}" for service in SERVICES]
 _ORDERS_PER_TICK = (8, 18)
 _TICK_S = 0.25
 _HISTORY_MS = 3_600_000
-_SAMPLE_END_MS = 300_000
 # The group `billing` needs this long for each order, which is too slow.
 _BILLING_S = 0.05
 
@@ -95,8 +94,7 @@ def _create_topics_and_users(client: dict[str, Any]) -> str:
 
 def _produce(client: dict[str, Any], stop: threading.Event) -> None:
     chance = Random(1)
-    # The sample becomes much busier at its end, which would dwarf the incident in the histogram.
-    lines = sample_lines(now_ms() + _SAMPLE_END_MS, chance)
+    lines = sample_lines(now_ms(), chance)
     line = next(one for one in lines if one.timestamp_ms > now_ms() - _HISTORY_MS)
     with Producer(**client) as producer:
         while not stop.wait(_TICK_S):

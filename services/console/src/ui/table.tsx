@@ -1,7 +1,7 @@
 /** A table that can be sorted, and shows long lists in pages. Both are kept in the URL. */
 
 import { ChevronDown, ChevronLeft, ChevronRight, ChevronUp, Search } from "lucide-react";
-import type { ReactNode } from "react";
+import { type ReactNode, useRef } from "react";
 import { setParams, useRoute } from "../route";
 import { count } from "../text/numbers";
 import { Button } from "./button";
@@ -44,6 +44,7 @@ function classOf<T>(column: Column<T>): string {
 
 export function Table<T>({ name, columns, rows, rowKey, empty, ...props }: Props<T>) {
   const { params } = useRoute();
+  const top = useRef<HTMLElement>(null);
   if (!rows.length) return <div className="table-empty">{empty}</div>;
 
   const [sortParam, pageParam] = [`${name}.sort`, `${name}.page`];
@@ -55,7 +56,11 @@ export function Table<T>({ name, columns, rows, rowKey, empty, ...props }: Props
   const pages = Math.ceil(rows.length / PAGE_ROWS);
   const page = Math.max(1, Math.min(pages, Math.floor(Number(params.get(pageParam))) || 1));
   const shown = sorted.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS);
-  const turn = (step: number) => setParams({ [pageParam]: String(page + step) });
+
+  function turn(step: number) {
+    setParams({ [pageParam]: String(page + step) });
+    top.current?.scrollIntoView();
+  }
 
   function heading(column: Column<T>) {
     if (column.untitled) return <span className="visually-hidden">{column.title}</span>;
@@ -74,13 +79,13 @@ export function Table<T>({ name, columns, rows, rowKey, empty, ...props }: Props
   return (
     <>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it. */}
-      <section className="table" tabIndex={0} aria-label={`Table of ${name}`}>
+      <section ref={top} className="table" tabIndex={0} aria-label={`Table of ${name}`}>
         <table>
           <thead>
             <tr>
               {columns.map((column) => (
                 <th
-                  key={column.title}
+                  key={columns.indexOf(column)}
                   className={classOf(column)}
                   aria-sort={
                     column === sortedBy ? (sign > 0 ? "ascending" : "descending") : undefined
@@ -95,7 +100,7 @@ export function Table<T>({ name, columns, rows, rowKey, empty, ...props }: Props
             {shown.map((row) => (
               <tr key={rowKey(row)}>
                 {columns.map((column) => (
-                  <td key={column.title} className={classOf(column)}>
+                  <td key={columns.indexOf(column)} className={classOf(column)}>
                     {column.cell(row)}
                   </td>
                 ))}

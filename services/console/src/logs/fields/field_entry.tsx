@@ -82,6 +82,7 @@ export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave 
               "--share": `${(100 * Number(lines)) / Number(field.lines || lines)}%`,
               "--bar": field.name === "level" ? `var(--level-${classOf(value)})` : undefined,
             } as CSSProperties;
+            const figure = `${countError ? "≥" : ""}${compact(Number(lines))}`;
             const amount = countError
               ? `${count(lines)} to ${count(lines + countError)} lines`
               : counted(lines, "line");
@@ -90,15 +91,11 @@ export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave 
                 <button
                   type="button"
                   style={bar}
-                  aria-label={`Show only ${name} ${text}`}
+                  aria-label={`Show only ${name} ${text} (${figure})`}
                   title={`${text}: ${amount}`}
                   onClick={leaving(() => filter(condition))}
                 >
-                  <span>{text}</span>{" "}
-                  <small>
-                    {countError > 0 && "≥"}
-                    {compact(Number(lines))}
-                  </small>
+                  <span>{text}</span> <small>{figure}</small>
                 </button>
                 <span className="filters">
                   <Button

@@ -15,6 +15,7 @@ import { changeSearch } from "../navigation";
 import { PatternsTab } from "../patterns/patterns_tab";
 import { usePatterns } from "../patterns/use_patterns";
 import type { RunningSearch } from "../search/use_search";
+import { groupFigures, patternFigures } from "./figures";
 import { Histogram } from "./histogram";
 import { LineList } from "./line_list";
 import { NoHits } from "./no_hits";
@@ -60,6 +61,10 @@ export function Results(props: Props) {
   const closeFields = () => setParams({ sidebar: "" });
   const { patterns, groups, fields, visible } = useScans(props, showsFields);
   const tab = search.hits.lines.length ? view.tab : undefined;
+  const [scan, figures] =
+    view.tab === "chart"
+      ? [groups, () => groupFigures(groups, view)]
+      : [patterns, () => patternFigures(patterns, view)];
   const words = isLive
     ? ["tail"]
     : tabWords(view, patterns.newSince, groups.responses?.[0]?.axis.intervalMs);
@@ -69,6 +74,7 @@ export function Results(props: Props) {
         <Toolbar
           {...props}
           command={command(words, spec, new URL(location.href))}
+          figures={scan.activity === "idle" ? figures : undefined}
           showsFields={showsFields}
           onToggleFields={toggleFields}
         />

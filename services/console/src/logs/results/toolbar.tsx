@@ -13,13 +13,15 @@ import {
 import { useState } from "react";
 import { RuleDialog } from "../../alerts/rule/rule_dialog";
 import { absolute, hrefWith, navigate } from "../../route";
+import { csvFile } from "../../text/csv";
 import { Button } from "../../ui/button";
-import { copy } from "../../ui/export";
+import { copy, saveFile } from "../../ui/export";
 import { periodParams, type Spec } from "../model/spec";
 import { TABS, type View } from "../model/view";
 import { changeSearch } from "../navigation";
 import type { RunningSearch } from "../search/use_search";
 import { DownloadDialog } from "./download_dialog";
+import type { Figures } from "./figures";
 
 interface Props {
   spec: Spec;
@@ -28,11 +30,13 @@ interface Props {
   search: RunningSearch;
   /** The command that prints what the tab shows. */
   command: string;
+  /** Returns the patterns or the groups, once they are known. */
+  figures?: () => Figures;
   showsFields: boolean;
   onToggleFields: () => void;
 }
 
-export function Toolbar({ spec, view, isLive, search, command, ...props }: Props) {
+export function Toolbar({ spec, view, isLive, search, command, figures, ...props }: Props) {
   const { hits, period } = search;
   const [dialog, setDialog] = useState<"download" | "rule">();
   const [showsActions, setShowsActions] = useState(false);
@@ -111,13 +115,23 @@ export function Toolbar({ spec, view, isLive, search, command, ...props }: Props
           label="Copy as command"
           onClick={() => copy(command, "the command")}
         />
-        <Button
-          kind="quiet"
-          icon={Download}
-          label="Download"
-          disabled={!hits.lines.length}
-          onClick={() => setDialog("download")}
-        />
+        {view.tab === "lines" ? (
+          <Button
+            kind="quiet"
+            icon={Download}
+            label="Download"
+            disabled={!hits.lines.length}
+            onClick={() => setDialog("download")}
+          />
+        ) : (
+          <Button
+            kind="quiet"
+            icon={Download}
+            label="Download as CSV"
+            disabled={!figures}
+            onClick={() => figures && saveFile(`millstream-${view.tab}.csv`, [csvFile(figures())])}
+          />
+        )}
       </div>
       {dialog === "rule" && <RuleDialog search={watched} onClose={close} />}
       {dialog === "download" && (
