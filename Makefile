@@ -242,6 +242,9 @@ bench/small: setup ## Compare the cost of small requests with an earlier version
 bench/search: setup ## Measure disk use, sealing and searches of logs, beside grep: MEGABYTES REPEAT SECONDS ONLY BASELINE CORPUS VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.search
 
+bench/alerts: setup ## Measure the CPU time of 100 alert rules, and how soon alerts fire: ONLY SECONDS PARTITIONS
+	@$(BIN)/python -m tools.benchmarks.alerts
+
 bench/otlp: setup ## Compare a broker's CPU time per OTLP line with an earlier version: BASELINE REPEAT SECONDS
 	@$(BIN)/python -m tools.benchmarks.otlp
 

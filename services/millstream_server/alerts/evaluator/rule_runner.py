@@ -21,6 +21,7 @@ from millstream_server.runtime.rpc.access import TOPIC
 _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
 _READ_S = 3.0
+_READ_STEPS = 6
 _RELOOK_MS = 400
 
 
@@ -87,14 +88,26 @@ class RuleRunner:
         return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
 
     async def _evaluate(self, series: Series, now_ms: int) -> None:
-        await self._queries.settled(self.machine.state.rule.rule_id, _READ_S)
+        for _ in range(_READ_STEPS):
+            if await self._queries.settled(self.machine.state.rule.rule_id, _READ_S / _READ_STEPS):
+                break
+            self._prefer_if_due(series, now_ms)
         await self._decide(series, now_ms)
         # Older windows and baselines load last, and need not wait for the next tick.
         interval_ms = self._context.config.interval_ms
         last_ms = now_ms - now_ms % interval_ms + interval_ms - 2 * _RELOOK_MS
         while self._is_loading() and now_ms <= self._context.clock.wall_ms() < last_ms:
+            self._prefer_if_due(series, now_ms)
             await asyncio.sleep(_RELOOK_MS / 1000)
             await self._decide(series, now_ms)
+
+    def _prefer_if_due(self, series: Series, now_ms: int) -> None:
+        """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
+        state, rule = self.machine.state, self.machine.state.rule
+        groups = series.window(now_ms - now_ms % self.machine.step_ms).groups.values()
+        is_above = any(group.value is not None and group.value > rule.above for group in groups)
+        if is_above or state.alerts or rule.kind != "threshold":
+            self._queries.prefer(rule.rule_id)
 
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"
