@@ -2,7 +2,7 @@
 
 Variables:
 
-- ONLY: the parts to run, separated by commas.
+- ONLY: the parts to run, ``cpu`` or ``latency``. Each takes up to four minutes.
 - SECONDS: the duration of each measurement of ``cpu``.
 - PARTITIONS: the number of partitions of each topic in ``cpu``.
 """
@@ -13,10 +13,10 @@ import sys
 from collections.abc import Callable
 
 from tests.cluster.request_cost.versions import BenchmarkError
-from tools.benchmarks.alerts import cpu
+from tools.benchmarks.alerts import cpu, latency
 from tools.benchmarks.report import Report
 
-_PARTS: dict[str, Callable[[Report], None]] = {"cpu": cpu.measure}
+_PARTS: dict[str, Callable[[Report], None]] = {"cpu": cpu.measure, "latency": latency.measure}
 
 
 def main() -> None:

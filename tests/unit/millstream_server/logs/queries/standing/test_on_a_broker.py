@@ -59,7 +59,8 @@ async def test_values_and_samples_are_read_while_a_search_occupies_the_only_sear
     responses = call(rule.node)
     await responses.read()
     await responses.read()
-    assert outcome(window := await rule.next_window()) == (1,)
+    window = await rule.next_window()
+    assert outcome(window) == (1,)
     [hit] = await rule.queries.read_lines(rule.series.newest_lines(window, ()), LIMIT_S)
     assert hit.record.value_text == "error"
     responses.cancel()
