@@ -23,7 +23,7 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import children, rss_megabytes
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.waiting import wait_until
-from tools.benchmarks.alerts.rules import WINDOW_MS, hundred_rules
+from tools.benchmarks.alerts.rules import FIRING_QUERY, WINDOW_MS, hundred_rules
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import DAY_MS, Lines
 from tools.benchmarks.search.nodes import SEALING_TIMEOUT_S, new_topic, running_node
@@ -70,9 +70,12 @@ def _measure_rules(
     report.add("processors without rules", without, column=column)
     begin_s, begin_cpu_s = time.monotonic(), cpu_seconds_with_workers(node.pid)
     AlertServiceStub(channel).ApplyAlerts(pb.ApplyAlertsRequest(rules=rules), timeout=_TIMEOUT_S)
+    [name] = [rule.name for rule in rules if rule.query == FIRING_QUERY]
+    wait_until(lambda: _statuses(channel)[name].firing, "an alert", 0.25, _TIMEOUT_S)
+    report.add("until a rule that is due fires, s", time.monotonic() - begin_s, column=column)
     _statuses_from_now(channel)
     took_s, cpu_s = time.monotonic() - begin_s, cpu_seconds_with_workers(node.pid) - begin_cpu_s
-    report.add("until all rules have a state, s", took_s, column=column)
+    report.add("until all rules are up to date, s", took_s, column=column)
     report.add("CPU time of the rules until then, s", cpu_s - without * took_s, column=column)
     total = _processors(node)
     report.add("processors with 100 rules", total, column=column)
@@ -128,13 +131,17 @@ def _megabytes(node: EmbeddedNode) -> float:
     return sum(map(rss_megabytes, [node.pid, *children(node.pid)]))
 
 
+def _statuses(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:
+    listed = AlertServiceStub(channel).ListAlerts(pb.ListAlertsRequest(), timeout=_TIMEOUT_S)
+    return {alert.rule.name: alert.status for alert in listed.alerts}
+
+
 def _statuses_from_now(channel: grpc.Channel) -> dict[str, pb.AlertStatus]:
     """Wait until every rule has been evaluated again."""
     now_ms, statuses = time.time_ns() // 10**6, {}
 
     def pending() -> list[tuple[str, pb.AlertStatus]]:
-        listed = AlertServiceStub(channel).ListAlerts(pb.ListAlertsRequest(), timeout=_TIMEOUT_S)
-        statuses.update({alert.rule.name: alert.status for alert in listed.alerts})
+        statuses.update(_statuses(channel))
         return [
             (name, status)
             for name, status in statuses.items()

@@ -5,6 +5,7 @@ from typing import Any
 from millstream.v1 import alert_service_pb2 as pb
 
 WINDOW_MS = 300_000
+FIRING_QUERY = "service=shop level>=error"
 _SERVICES = ("auth", "gateway", "inventory", "payments", "search", "shop")
 _WORDS = (
     *("deadlock", "timeouterror", "panic", "segfault", "teapot", "checkout failed", "charged"),
@@ -61,7 +62,7 @@ _PATTERNS = ("level>=error", "level>=warning", "service=shop exception=*", "stat
 
 
 def hundred_rules(topics: str) -> list[pb.AlertRule]:
-    """Return the rules. Their thresholds are so high that none fires."""
+    """Return the rules. Only the threshold of ``FIRING_QUERY`` is low enough to fire."""
     rules: list[pb.AlertRule] = []
 
     def add(query: str, fields: str = "", **condition: Any) -> None:
@@ -72,6 +73,8 @@ def hundred_rules(topics: str) -> list[pb.AlertRule]:
     threshold: dict[str, Any] = {"kind": pb.ALERT_KIND_THRESHOLD, "above": 1e12}
     for query in (*_WORDS, *_FIELDS, *_LEVELS, *_EXPRESSIONS):
         add(query, **threshold)
+        if query == FIRING_QUERY:
+            rules[-1].above = 10
     for query, fields in _GROUPS:
         add(query, fields, **threshold)
     for query, statistic, fields in _STATISTICS:

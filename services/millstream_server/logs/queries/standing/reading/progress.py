@@ -12,7 +12,10 @@ from millstream_server.logs.queries.standing.reading.coverage import transaction
 from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Partition
 from millstream_server.logs.queries.standing.reading.reader import Reader
 from millstream_server.logs.queries.standing.reading.scans import Scan, next_scans
-from millstream_server.logs.queries.standing.reading.topics import retention_warnings, select_topics
+from millstream_server.logs.queries.standing.reading.topics import (
+    TopicSelection,
+    retention_warnings,
+)
 from millstream_server.logs.queries.standing.series import Series
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -71,10 +74,11 @@ class Progress:
         stale = [name for name in self.series if self._selected.get(name) is not image]
         if self.round_ms == NEVER_MS or not (stale or self._has_removals):
             return []
+        selection = TopicSelection(image, self._log_topics)
         for name in stale:
             series, self._selected[name] = self.series[name], image
             try:
-                self._select(series, image)
+                self._select(series, selection)
             except (ServiceError, ValueError) as error:  # Another version has accepted the query.
                 series.reset()
                 series.problems = [Gap("invalid", str(error))]
@@ -126,8 +130,8 @@ class Progress:
         self.series[name].reset()
         self._selected.pop(name, None)
 
-    def _select(self, series: Series, image: Image) -> None:
-        topics, gaps = select_topics(series.query.topics, series.access, image, self._log_topics)
+    def _select(self, series: Series, selection: TopicSelection) -> None:
+        topics, gaps = selection.select(series.query.topics, series.access)
         partitions = [
             self._partition(topic, number)
             for topic in topics

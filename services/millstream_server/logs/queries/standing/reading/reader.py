@@ -56,7 +56,7 @@ class Reader:
             fields=query.fields,
             statistic=query.statistic,
             by_signature=query.by_signature,
-            tiers=[tier._asdict() for tier in tiers],
+            tiers=[pb.BucketTier(**tier._asdict()) for tier in tiers],
         )
         self.buckets.age(tiers)
         #: Only lookbacks need earlier lines.

@@ -1,6 +1,7 @@
 """Selects the topics that a standing query may read. No I/O."""
 
 from collections.abc import Sequence
+from functools import cache
 
 from millstream_metadata.image import Image, TopicState
 from millstream_server.logs.queries.scope import Scope, names_topic
@@ -9,27 +10,32 @@ from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
 
 
-def select_topics(
-    entries: Sequence[str], access: Access, image: Image, log_topics: LogTopics
-) -> tuple[list[TopicState], list[Gap]]:
-    """Return the readable topics, and a gap for each entry that selects none. A gap does not reveal
-    whether a forbidden topic exists. Raises ServiceError if a pattern is invalid."""
-    topics: dict[str, TopicState] = {}
-    gaps = []
-    for entry in entries:
-        if not names_topic(entry):
-            matching = Scope([entry], log_topics, access).topics(image)
-            topics.update((topic.name, topic) for topic in matching)
-            if not matching:
-                readable = " that the owner may read" if access.enforced else ""
-                gaps.append(Gap("no_topic", f"no topic{readable} matches {entry!r}"))
-        elif not access.permits(TOPIC, entry):
-            gaps.append(Gap("denied", f"the owner may not read the topic {entry!r}"))
-        elif (topic := image.topic(entry)) is None:
-            gaps.append(Gap("no_topic", f"there is no topic {entry!r}"))
-        else:
-            topics[entry] = topic
-    return list(topics.values()), gaps
+class TopicSelection:
+    """The topics of one image. Many queries have the same patterns, so each is matched once."""
+
+    def __init__(self, image: Image, log_topics: LogTopics) -> None:
+        self._image = image
+        self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
+
+    def select(self, entries: Sequence[str], access: Access) -> tuple[list[TopicState], list[Gap]]:
+        """Return the readable topics, and a gap for each entry that selects none. A gap does not
+        reveal whether a forbidden topic exists. Raises ServiceError if a pattern is invalid."""
+        topics: dict[str, TopicState] = {}
+        gaps = []
+        for entry in entries:
+            if not names_topic(entry):
+                found = [each for each in self._matching(entry) if access.permits(TOPIC, each.name)]
+                topics.update((topic.name, topic) for topic in found)
+                if not found:
+                    readable = " that the owner may read" if access.enforced else ""
+                    gaps.append(Gap("no_topic", f"no topic{readable} matches {entry!r}"))
+            elif not access.permits(TOPIC, entry):
+                gaps.append(Gap("denied", f"the owner may not read the topic {entry!r}"))
+            elif (topic := self._image.topic(entry)) is None:
+                gaps.append(Gap("no_topic", f"there is no topic {entry!r}"))
+            else:
+                topics[entry] = topic
+        return list(topics.values()), gaps
 
 
 def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.logs.queries.scanning.sealed.rows import GroupRows
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.source import Selection
-from millstream_server.logs.queries.standing.scanning.shared_rows import SharedRows, Step
+from millstream_server.logs.queries.standing.scanning.shared_rows import Positions, SharedRows, Step
 from millstream_server.storage.batches.kafka_records import Fields
 
 
@@ -39,7 +39,7 @@ class _SealedRows(SharedRows):
         for _, _, offset, _, fields in self._rows.candidates(wanted, prefilter, backwards=True):
             yield self._row_at[offset], fields
 
-    def _values(self, rows: Integers) -> Sequence[bytes | None]:
+    def _values(self, rows: Positions) -> Sequence[bytes | None]:
         return self._rows.values(rows)
 
     @cached_property

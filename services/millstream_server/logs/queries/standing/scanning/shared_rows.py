@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 
 import numpy as np
+from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.extraction import Lines, extract
@@ -18,6 +19,8 @@ from millstream_server.storage.batches.kafka_records import Fields
 
 _ROWS_MAX = 8192
 _BYTES_MAX = 4 << 20
+
+Positions = NDArray[np.intp]
 
 
 class SharedRows(ABC):
@@ -44,7 +47,7 @@ class SharedRows(ABC):
         """Yield the wanted rows, the last first, except some that the prefilter excludes."""
 
     @abstractmethod
-    def _values(self, rows: Integers) -> Sequence[bytes | None]: ...
+    def _values(self, rows: Positions) -> Sequence[bytes | None]: ...
 
     def may_match(self, query: str) -> bool:
         """False if an index shows that no row matches."""
@@ -95,7 +98,7 @@ class _DecodedRows(SharedRows):
         rows = wanted.nonzero()[0][::-1].tolist()
         return zip(rows, map(self._records.__getitem__, rows), strict=True)
 
-    def _values(self, rows: Integers) -> Sequence[bytes | None]:
+    def _values(self, rows: Positions) -> Sequence[bytes | None]:
         return [self._records[row][3] for row in rows.tolist()]
 
     @cached_property
