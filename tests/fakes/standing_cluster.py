@@ -15,10 +15,10 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.scanning.shared.shared_scan import shared_scan
 from millstream_server.logs.queries.service import Searches
-from millstream_server.logs.queries.standing.model import StandingQuery
-from millstream_server.logs.queries.standing.scanning.shared_scan import shared_scan
 from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.logs.queries.standing.windows.model import StandingQuery
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.production import SystemClock

@@ -4,7 +4,7 @@ from collections.abc import Container, Iterable
 
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import RuleState
-from millstream_server.logs.queries.standing.model import Gap
+from millstream_server.logs.queries.standing.windows.model import Gap
 
 
 def covered_topics(

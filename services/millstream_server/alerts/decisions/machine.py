@@ -13,7 +13,7 @@ from millstream_server.alerts.decisions.silence import Silence, note_outage
 from millstream_server.alerts.decisions.state import Alert, Event, RuleState
 from millstream_server.alerts.decisions.threshold import Threshold
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.standing.model import Gap, Window
+from millstream_server.logs.queries.standing.windows.model import Gap, Window
 from millstream_server.runtime.text.time_formats import format_duration
 
 #: A longer interruption is replayed only in part.

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, fitting
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
-from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, Window
+from millstream_server.logs.queries.standing.windows.model import Gap, Key, LineRef, Window
 
 _OUTAGES_MAX = 32
 

@@ -13,9 +13,9 @@ from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import owner_caller
 from millstream_server.logs.queries.scope import Scope
-from millstream_server.logs.queries.standing.model import Gap
-from millstream_server.logs.queries.standing.series import Series
+from millstream_server.logs.queries.standing.reading.series import Series
 from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.logs.queries.standing.windows.model import Gap
 from millstream_server.runtime.rpc.access import TOPIC
 
 _log = structlog.get_logger()

@@ -38,7 +38,7 @@ def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResu
         data = file.read(segment.size_bytes)
     source = BatchSource(data, log_append_time=segment.log_append_time, aborted=segment.aborted)
     if task.request.standing:  # A worker that only searches need not load numpy.
-        from millstream_server.logs.queries.standing.scanning.shared_scan import shared_scan
+        from millstream_server.logs.queries.scanning.shared.shared_scan import shared_scan
 
         return pb.ScanResult(response=shared_scan(source, task.request, is_late))
     return pb.ScanResult(response=scan(source, task.request, is_late))

@@ -9,10 +9,10 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.position import PartitionRange
-from millstream_server.logs.queries.standing.model import LineRef, StandingQuery
 from millstream_server.logs.queries.standing.reading.calls import Calls
 from millstream_server.logs.queries.standing.reading.progress import Progress
-from millstream_server.logs.queries.standing.series import Series
+from millstream_server.logs.queries.standing.reading.series import Series
+from millstream_server.logs.queries.standing.windows.model import LineRef, StandingQuery
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 
 # A new leader needs a moment before it serves reads. Nobody waits for a longer failure.

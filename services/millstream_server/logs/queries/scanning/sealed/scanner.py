@@ -9,11 +9,11 @@ from typing import Any
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.scanning.scan import SCAN_VERSION, report_undecodable, scan
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
+from millstream_server.logs.queries.scanning.sealed.shared_groups import sealed_steps
 from millstream_server.logs.queries.scanning.sealed.source import SealedSource
+from millstream_server.logs.queries.scanning.shared.shared_scan import shared_scan
 from millstream_server.logs.queries.scanning.source import UnreadableError
 from millstream_server.logs.queries.scanning.time_range import unreturned_times
-from millstream_server.logs.queries.standing.scanning.sealed_rows import sealed_steps
-from millstream_server.logs.queries.standing.scanning.shared_scan import shared_scan
 from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.parquet.reader import ReadCache, Recent, SealedFile
 from millstream_server.storage.model.errors import NewerFormatError

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from millstream_server.logs.queries.standing.model import Gap
 from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Failure, Partition
+from millstream_server.logs.queries.standing.windows.model import Gap
 
 
 class Chunk(Struct, eq=False):

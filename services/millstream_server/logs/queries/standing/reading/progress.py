@@ -7,16 +7,16 @@ the queries read up to there.
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.standing.model import Gap, StandingQuery
 from millstream_server.logs.queries.standing.reading.coverage import transaction_message
 from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Partition
 from millstream_server.logs.queries.standing.reading.reader import Reader
 from millstream_server.logs.queries.standing.reading.scans import Scan, next_scans
+from millstream_server.logs.queries.standing.reading.series import Series
 from millstream_server.logs.queries.standing.reading.topics import (
     TopicSelection,
     retention_warnings,
 )
-from millstream_server.logs.queries.standing.series import Series
+from millstream_server.logs.queries.standing.windows.model import Gap, StandingQuery
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
 

@@ -10,11 +10,11 @@ from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.diagnosis import Diagnosis
 from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.language.values import digest
-from millstream_server.logs.queries.standing.model import Key, StandingQuery
 from millstream_server.logs.queries.standing.reading.coverage import Coverage
 from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Partition
 from millstream_server.logs.queries.standing.windows.buckets import Buckets
 from millstream_server.logs.queries.standing.windows.grid import Grid
+from millstream_server.logs.queries.standing.windows.model import Key, StandingQuery
 from millstream_server.logs.queries.standing.windows.tallies import Tally, packed
 from millstream_server.logs.queries.statistics.partial import Plan
 from millstream_server.logs.queries.statistics.usage import total_usage, usage_warnings

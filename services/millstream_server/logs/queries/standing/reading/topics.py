@@ -5,7 +5,7 @@ from functools import cache
 
 from millstream_metadata.image import Image, TopicState
 from millstream_server.logs.queries.scope import Scope, names_topic
-from millstream_server.logs.queries.standing.model import Gap
+from millstream_server.logs.queries.standing.windows.model import Gap
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
 

@@ -7,8 +7,8 @@ buckets are therefore cached, so that a window costs about ten merges for each g
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Mapping, Sequence
 
-from millstream_server.logs.queries.standing.model import SAMPLES_MAX, Group, Key
 from millstream_server.logs.queries.standing.windows.grid import Tier, bucket_of
+from millstream_server.logs.queries.standing.windows.model import SAMPLES_MAX, Group, Key
 from millstream_server.logs.queries.standing.windows.tallies import Sample, Tallies, Tally, unpacked
 from millstream_server.logs.queries.statistics.partial import Partial, Plan
 

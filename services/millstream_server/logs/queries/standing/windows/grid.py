@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from math import gcd
 from typing import NamedTuple
 
-from millstream_server.logs.queries.standing.model import StandingQuery
+from millstream_server.logs.queries.standing.windows.model import StandingQuery
 
 # A window spans fewer than twice this many buckets of its own width.
 _WINDOW_BUCKETS = 64

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from millstream_server.logs.queries.standing.model import SAMPLES_MAX, Key
+from millstream_server.logs.queries.standing.windows.model import SAMPLES_MAX, Key
 from millstream_server.logs.queries.statistics.partial import Partial, Plan
 
 GROUPS_MAX = 5000

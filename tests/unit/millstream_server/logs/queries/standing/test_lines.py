@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from millstream.record import build_batch
-from millstream_server.logs.queries.standing.scanning.old_lines import is_old
+from millstream_server.logs.queries.scanning.shared.old_lines import is_old
 from millstream_server.runtime.text.time_formats import format_timestamp
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import placed

@@ -7,8 +7,8 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_server.broker.app import BrokerApp
-from millstream_server.logs.queries.standing.model import StandingQuery
 from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.logs.queries.standing.windows.model import StandingQuery
 from millstream_server.runtime.rpc.callers import Caller
 from tests.fakes.broker_node import with_config
 from tests.fakes.standing_cluster import START_MS, outcome

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from millstream_server.logs.queries.language.values import digest
+from millstream_server.logs.queries.scanning.shared import query_count, shared_rows, shared_scan
 from millstream_server.logs.queries.standing.reading import progress
-from millstream_server.logs.queries.standing.scanning import query_count, shared_rows, shared_scan
 from millstream_server.logs.queries.standing.service import past_series
 from millstream_server.logs.queries.standing.windows import grid
 from tests.fakes.kafka_batches import NOW_MS

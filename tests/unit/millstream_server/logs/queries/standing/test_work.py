@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from millstream_server.logs.queries.standing.model import StandingQuery
+from millstream_server.logs.queries.scanning.shared import shared_rows, shared_scan
+from millstream_server.logs.queries.scanning.shared.query_count import QueryCount
 from millstream_server.logs.queries.standing.reading import progress, scans
-from millstream_server.logs.queries.standing.scanning import shared_rows, shared_scan
-from millstream_server.logs.queries.standing.scanning.query_count import QueryCount
 from millstream_server.logs.queries.standing.windows.grid import Grid, bucket_of
+from millstream_server.logs.queries.standing.windows.model import StandingQuery
 from tests.fakes.standing_cluster import LATE_MS, START_MS, STEP_MS, outcome
 from tests.waiting import until
 

@@ -22,10 +22,10 @@ from millstream_server.logs.queries.language.groups import labels_of
 from millstream_server.logs.queries.scanning.column_counts import labels_at
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.probes import Probes
-from millstream_server.logs.queries.standing.model import SAMPLES_MAX
-from millstream_server.logs.queries.standing.scanning.old_lines import AGE_MINUTES_MAX
-from millstream_server.logs.queries.standing.scanning.shared_rows import SharedRows
+from millstream_server.logs.queries.scanning.shared.old_lines import AGE_MINUTES_MAX
+from millstream_server.logs.queries.scanning.shared.shared_rows import SharedRows
 from millstream_server.logs.queries.standing.windows.grid import Tier, bucket_of
+from millstream_server.logs.queries.standing.windows.model import SAMPLES_MAX
 from millstream_server.logs.queries.statistics.columns import partials_of
 from millstream_server.logs.queries.statistics.partial import Partial, plan_for
 from millstream_server.storage.batches.kafka_records import Fields

@@ -3,9 +3,15 @@
 from collections.abc import Sequence
 from itertools import chain
 
-from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, StandingQuery, Window
 from millstream_server.logs.queries.standing.reading.reader import Reader
 from millstream_server.logs.queries.standing.windows.grid import Grid
+from millstream_server.logs.queries.standing.windows.model import (
+    Gap,
+    Key,
+    LineRef,
+    StandingQuery,
+    Window,
+)
 from millstream_server.runtime.rpc.access import Access
 
 _NOT_STARTED = Gap("loading", "the lines of this period have not been read")

@@ -13,8 +13,8 @@ from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.logs.queries.scanning.shared.old_lines import is_old
 from millstream_server.logs.queries.scanning.source import Candidate, RecordSource, Selection
-from millstream_server.logs.queries.standing.scanning.old_lines import is_old
 from millstream_server.storage.batches.kafka_records import Fields
 
 _ROWS_MAX = 8192

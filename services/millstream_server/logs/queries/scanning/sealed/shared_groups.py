@@ -8,8 +8,8 @@ from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.logs.queries.scanning.sealed.rows import GroupRows
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
+from millstream_server.logs.queries.scanning.shared.shared_rows import Positions, SharedRows, Step
 from millstream_server.logs.queries.scanning.source import Selection
-from millstream_server.logs.queries.standing.scanning.shared_rows import Positions, SharedRows, Step
 from millstream_server.storage.batches.kafka_records import Fields
 
 

@@ -11,14 +11,14 @@ from millstream_server.logs.queries.scanning.scan import (
     check_covers,
     report_undecodable,
 )
-from millstream_server.logs.queries.scanning.source import RecordSource, Selection, UnreadableError
-from millstream_server.logs.queries.scanning.time_range import searched_times
-from millstream_server.logs.queries.standing.scanning.query_count import QueryCount
-from millstream_server.logs.queries.standing.scanning.shared_rows import (
+from millstream_server.logs.queries.scanning.shared.query_count import QueryCount
+from millstream_server.logs.queries.scanning.shared.shared_rows import (
     SharedRows,
     Step,
     decoded_steps,
 )
+from millstream_server.logs.queries.scanning.source import RecordSource, Selection, UnreadableError
+from millstream_server.logs.queries.scanning.time_range import searched_times
 
 #: Yields the rows of a selection, given the topic and the fields that the queries name.
 Steps = Callable[[Selection, str, Sequence[str]], Iterator[Step]]
