@@ -154,7 +154,9 @@ class Outbox:
 
     def finish_refresh(self, failure: Failure | None, now_ms: int) -> None:
         """Record the result of refreshing an Alertmanager's alerts."""
-        self._refresh_problem = failure and self._fail(self._refresh_problem, failure, now_ms)
+        self._refresh_problem = (
+            self._fail(self._refresh_problem, failure, now_ms) if failure else None
+        )
 
     def retry_now(self) -> None:
         """End all pauses, because the destination was changed."""

@@ -1,1 +1,1 @@
-"""The request body for each kind of destination. These modules are pure."""
+"""A notification, and its request body for each kind of destination. These modules are pure."""
