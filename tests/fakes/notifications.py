@@ -1,6 +1,6 @@
 """Notifications for the tests of their delivery."""
 
-from millstream_server.alerts.delivery.notification import Notification, Sample
+from millstream_server.alerts.delivery.payloads.notification import Notification, Sample
 
 TIME_MS = 1_700_000_000_000
 

@@ -10,8 +10,8 @@ import msgspec
 import structlog
 
 from millstream_server.alerts.delivery.failures import Failure
-from millstream_server.alerts.delivery.notification import Destination, Notification
 from millstream_server.alerts.delivery.outbox import DeliveryStatus, Outbox, Outcome
+from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.delivery.refreshes import Refreshes
 from millstream_server.alerts.delivery.sender import Sender
 from millstream_server.cluster.session.backoff import Backoff

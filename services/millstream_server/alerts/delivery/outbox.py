@@ -10,7 +10,7 @@ from typing import Protocol
 import msgspec
 
 from millstream_server.alerts.delivery.failures import Failure
-from millstream_server.alerts.delivery.notification import Notification
+from millstream_server.alerts.delivery.payloads.notification import Notification
 
 PENDING_MAX = 1000
 AGE_MS_MAX = 24 * 3_600_000

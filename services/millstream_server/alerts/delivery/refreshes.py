@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable
 
 import msgspec
 
-from millstream_server.alerts.delivery.notification import Notification
+from millstream_server.alerts.delivery.payloads.notification import Notification
 
 PERIOD_MS = 60_000
 RESOLVED_RETENTION_MS = 15 * 60_000

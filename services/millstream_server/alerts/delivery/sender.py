@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 
 from millstream_server.alerts.delivery.failures import Failure, failure_of
-from millstream_server.alerts.delivery.notification import Destination, Notification
 from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.runtime.network import http_client
 
 _TIMEOUT_S = 10.0

@@ -9,8 +9,12 @@ from millstream_metadata import catalog
 from millstream_server.alerts.decisions.state import Event
 from millstream_server.alerts.decisions.status import Signatures, firing_of
 from millstream_server.alerts.decisions.wording import group_of
-from millstream_server.alerts.delivery.links import rule_link, search_link
-from millstream_server.alerts.delivery.notification import Destination, Notification, Sample
+from millstream_server.alerts.delivery.payloads.links import rule_link, search_link
+from millstream_server.alerts.delivery.payloads.notification import (
+    Destination,
+    Notification,
+    Sample,
+)
 
 _KINDS: dict[int, Literal["webhook", "slack", "alertmanager"]] = {
     pb.ALERT_DESTINATION_KIND_WEBHOOK: "webhook",

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.decisions.state import Event
 from millstream_server.alerts.delivery.dispatcher import Dispatcher
-from millstream_server.alerts.delivery.links import rule_link
-from millstream_server.alerts.delivery.notification import Destination, Notification
 from millstream_server.alerts.delivery.outbox import Outcome
+from millstream_server.alerts.delivery.payloads.links import rule_link
+from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.history import PAGE_LINES, History
 from millstream_server.alerts.evaluator.notifications import destination_of, notification_of

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from millstream_server.alerts.delivery.notification import Notification
+from millstream_server.alerts.delivery.payloads.notification import Notification
 from millstream_server.alerts.delivery.payloads.text import details, inert, inert_label, iso_time
 
 #: Alertmanager resolves an alert that was not refreshed for this long. Prometheus uses minutes,

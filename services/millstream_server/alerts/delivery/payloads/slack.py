@@ -7,7 +7,7 @@ import html
 
 import msgspec
 
-from millstream_server.alerts.delivery.notification import Notification
+from millstream_server.alerts.delivery.payloads.notification import Notification
 from millstream_server.alerts.delivery.payloads.text import details, inert, shortened
 
 _COLORS = {"firing": "#d1242f", "resolved": "#1a7f37"}

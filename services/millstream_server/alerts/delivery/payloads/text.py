@@ -7,7 +7,7 @@ them unchanged. So each character that could be active is replaced with one that
 import re
 from datetime import UTC, datetime
 
-from millstream_server.alerts.delivery.notification import SAMPLES_MAX, Notification
+from millstream_server.alerts.delivery.payloads.notification import SAMPLES_MAX, Notification
 from millstream_server.runtime.text.control_characters import visible
 
 _LENGTH_MAX = 400

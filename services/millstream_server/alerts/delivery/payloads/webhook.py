@@ -2,7 +2,7 @@
 
 import msgspec
 
-from millstream_server.alerts.delivery.notification import SAMPLES_MAX, Notification
+from millstream_server.alerts.delivery.payloads.notification import SAMPLES_MAX, Notification
 from millstream_server.alerts.delivery.payloads.text import inert, iso_time, shortened
 
 _LENGTH_MAX = 4000

@@ -11,7 +11,7 @@ import trustme
 from structlog.testing import capture_logs
 
 from millstream_server.alerts.delivery import dispatcher, sender
-from millstream_server.alerts.delivery.notification import Destination
+from millstream_server.alerts.delivery.payloads.notification import Destination
 from millstream_server.alerts.delivery.refreshes import PERIOD_MS
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.notifications import TIME_MS, notification

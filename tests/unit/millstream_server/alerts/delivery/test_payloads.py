@@ -8,8 +8,8 @@ from urllib.parse import parse_qs
 import pytest
 from markdown_it import MarkdownIt
 
-from millstream_server.alerts.delivery.links import search_link
 from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.alerts.delivery.payloads.links import search_link
 from millstream_server.alerts.delivery.payloads.text import inert, inert_label
 from tests.fakes.notifications import TIME_MS, notification
 
