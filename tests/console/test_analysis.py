@@ -131,7 +131,7 @@ def test_the_sidebar_counts_all_hits_and_a_click_filters_or_excludes(page):
     expect(values(page, "service")).to_have_count(0)
     button(sidebar(page), "path").click()
     expect(values(page, "path")).to_have_text(["/cart 240", "/pay 60"])
-    button(page, "Show only path /pay (60)").click()
+    button(page, "Show only path /pay: 60").click()
     expect_hits(page, 60)
     page.go_back()
     button(page, "Exclude path /cart").click()
@@ -303,7 +303,7 @@ def test_on_a_phone_the_lines_get_most_of_the_screen_and_topics_are_not_clipped(
     expect_hits(page, 303)
     assert page.locator(".line-list").bounding_box()["height"] > 0.6 * PHONE["height"]
     dialog = open_dialog(page, "Show the fields")
-    button(dialog, "Show only level ERROR (3)").click()
+    button(dialog, "Show only level ERROR: 3").click()
     expect(dialog).to_have_count(0)
     button(page, "More actions").click()
     button(page, "Oldest first").click()

@@ -142,8 +142,9 @@ def main() -> None:
         time.sleep(_WARM_UP_S)
         take_all(HEALTHY)
         scene.cluster.kill(scene.cluster.plan.with_role("broker")[-1].name)
-        pages["light"].evaluate("location.hash = '#/cluster'")
-        pages["light"].get_by_text("under-replicated").wait_for()
+        for page in pages.values():
+            page.evaluate("location.hash = '#/cluster'")
+            page.get_by_text("under-replicated").wait_for()
         take_all(BROKER_DOWN)
 
 

@@ -5,7 +5,7 @@ import { X } from "lucide-react";
 import { escaped } from "../../text/escapes";
 import { count } from "../../text/numbers";
 import { Choice } from "../../ui/fields";
-import { likelyMeasure } from "../fields/ranking";
+import { likelyMeasure } from "../model/ranking";
 import { GRAPH_TOP_MAX, joinNames, toggled, type View } from "../model/view";
 import { changeSearch } from "../navigation";
 import type { RunningSearch } from "../search/use_search";

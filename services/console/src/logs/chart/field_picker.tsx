@@ -2,9 +2,9 @@
 
 import { useState } from "react";
 import { CompletingInput, useDraft } from "../../ui/completing_input";
-import { ranked } from "../fields/ranking";
 import { useFields } from "../fields/use_fields";
 import { best } from "../model/completion";
+import { ranked } from "../model/ranking";
 import type { RunningSearch } from "../search/use_search";
 
 interface Props {

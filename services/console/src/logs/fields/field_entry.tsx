@@ -8,10 +8,10 @@ import { compact, count, counted, percent } from "../../text/numbers";
 import { Button } from "../../ui/button";
 import { statisticText } from "../chart/statistics";
 import { classOf } from "../model/levels";
+import { isMeasure } from "../model/ranking";
 import { joinNames, toggled, type View } from "../model/view";
 import { changeSearch, showColumns } from "../navigation";
 import { LineActionsContext } from "../record/actions";
-import { isMeasure } from "./ranking";
 
 const VALUE_LENGTH_MAX = 200;
 
@@ -91,7 +91,7 @@ export function FieldEntry({ field, totalLines, view, isOpen, onToggle, onLeave 
                 <button
                   type="button"
                   style={bar}
-                  aria-label={`Show only ${name} ${text} (${figure})`}
+                  aria-label={`Show only ${name} ${text}: ${figure}`}
                   title={`${text}: ${amount}`}
                   onClick={leaving(() => filter(condition))}
                 >

@@ -6,11 +6,11 @@ import { setParams, useRoute } from "../../route";
 import { count, counted } from "../../text/numbers";
 import { Button } from "../../ui/button";
 import { Skeleton } from "../../ui/states";
+import { ranked } from "../model/ranking";
 import { joinNames, namesParam, splitNames, toggled, type View } from "../model/view";
 import { ScanNotices } from "../results/scan_states";
 import type { RunningSearch } from "../search/use_search";
 import { FieldEntry } from "./field_entry";
-import { ranked } from "./ranking";
 import type { FieldScan } from "./use_fields";
 
 const EXPANDED = ["level", "service", "status"];

@@ -5,6 +5,7 @@ import { compact } from "../../text/numbers";
 import type { Completions } from "../../ui/completing_input";
 import { LEVELS } from "./levels";
 import { canFilter, LOG_TOPICS, nameInQuery, unquoted, valueInQuery } from "./query";
+import { ranked } from "./ranking";
 
 // These are offered until the cluster has responded.
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
@@ -62,7 +63,7 @@ type Options = Completions["options"];
 const plain = (text: string) => ({ text, note: "" });
 
 function nameOptions(fields: readonly FieldSummary[], typed: string): Options {
-  const names = fields.map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
+  const names = ranked(fields).map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
   const others = [...(names.length ? [] : CORE_FIELDS), "@topic"].filter(
     (name) => !names.some(({ text }) => text === name),
   );

@@ -7,6 +7,8 @@ import type { View } from "../model/view";
 import { useScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
 
+const PATTERNS_MAX = 10_000;
+
 export function usePatterns(search: RunningSearch, view: View, wanted: boolean) {
   const { fromMs = -Infinity, toMs } = search.period;
   const rangeMs = toMs - fromMs;
@@ -16,7 +18,10 @@ export function usePatterns(search: RunningSearch, view: View, wanted: boolean) 
   const recentMs = chosenMs && chosenMs < rangeMs ? chosenMs : defaultMs;
   const newSince = recentMs > 0 ? iso(toMs - recentMs) : "";
   const scan = useScan(search.id, recentMs, wanted, (options) =>
-    listPatterns({ ...search.pinned(), newSince, includeUnchanged: true }, options),
+    listPatterns(
+      { ...search.pinned(), newSince, includeUnchanged: true, limit: PATTERNS_MAX },
+      options,
+    ),
   );
   return { ...scan, rangeMs, defaultMs, recentMs, newSince };
 }

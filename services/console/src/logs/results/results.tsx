@@ -34,7 +34,7 @@ interface Props {
 
 /**
  * Scans compete for the broker's workers and the browser's six connections. The lines therefore come
- * first, then the histogram and the current tab, and the fields last. Hidden views scan nothing.
+ * first, then the histogram and the current tab, and the fields last. The other tabs scan nothing.
  */
 function useScans({ search, view }: Props, showsFields: boolean) {
   const hasHits = search.hits.lines.length > 0;
