@@ -76,6 +76,9 @@ def line_rank(line: Line, field: Field) -> tuple[int | None, str]:
     if type(name) is str and (rank := rank_of(name)) is not None:  # the usual case
         return rank, name
     if field.name == LEVEL.name:
+        layer = line.outermost
+        if layer and layer.rank is not None and not layer.format.is_wrapper:  # an access line
+            return layer.rank, ""
         candidates = _candidates(line)
     else:
         candidates = ((rank_of(text), text) for text in field.texts(line))

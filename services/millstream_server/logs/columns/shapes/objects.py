@@ -1,9 +1,9 @@
 """Reads the same members from many objects, without running Python code for each object."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, reduce
 from itertools import repeat
-from operator import attrgetter
+from operator import attrgetter, iadd
 from typing import Any
 
 import msgspec
@@ -59,6 +59,14 @@ class Objects:
         if self._attributes:
             return list(map(attrgetter(self._attributes[key]), self.objects))
         return list(map(dict.get, self.objects, repeat(key), repeat(MISSING)))
+
+    def columns(self) -> dict[str, list[Any]] | None:
+        """Return ``values`` for every key, or None for dicts, which may have any number of keys."""
+        if not self._attributes:
+            return None
+        cells: list[Any] = reduce(iadd, map(msgspec.structs.astuple, self.objects), [])
+        width = len(self._attributes)
+        return {key: cells[index::width] for index, key in enumerate(self._attributes)}
 
     def places(self, names: Sequence[str]) -> Iterator[Place]:
         """Yield every place at which ``Field.locate_in`` may find one of these names."""

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.decoding import decode_objects
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
-from millstream_server.logs.line.fields import NESTED, Field, Fields
+from millstream_server.logs.line.fields import NESTED, Field
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS, texts_with_layers
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, rank_of
@@ -33,20 +33,31 @@ def plain_objects(
     return objects.without(layered), np.delete(indexes, list(layered))
 
 
-def single_layer_objects(values: Sequence[bytes]) -> tuple[Sequence[Fields], list[int]]:
-    """Return the objects and the indexes of the lines whose message supplies no field at all, and
-    is shown unchanged."""
-    objects, indexes = decode_objects(values, None, as_dicts=True)
+def single_layer_objects(values: Sequence[bytes]) -> Iterator[tuple[Objects, list[int]]]:
+    """Yield the objects and the indexes of the lines whose message supplies no field at all, and
+    is shown unchanged. Lines with rare keys come separately."""
+    objects, indexes = decode_objects(values, None)
+    yield _single_layers(objects, indexes)
+    if 0 < len(indexes) < len(values):
+        others = np.delete(np.arange(len(values)), indexes)
+        lines = [values[index] for index in others.tolist()]
+        objects, indexes = decode_objects(lines, None, as_dicts=True)
+        yield _single_layers(objects, others[indexes])
+
+
+def _single_layers(objects: Objects, indexes: NDArray[np.intp]) -> tuple[Objects, list[int]]:
     layered = set(_wrappers(objects))
     for key in objects.keys.intersection(MESSAGE_KEYS):
-        messages = objects.inputs(key)
-        texts = {text for text in set(messages) if type(text) is str}
+        messages: Sequence[Any] = objects.inputs(key)
+        texts = set(messages)
+        if objects.types(key) != {str}:
+            texts = {text for text in texts if type(text) is str}
         signs = filter("".join(texts).__contains__, _FIELD_SIGNS)
         doubtful = {text for sign in signs for text in texts if sign in text}
-        doubtful.update(texts_with_layers(texts - doubtful))
+        doubtful.update(texts_with_layers(texts - doubtful if doubtful else texts))
         if doubtful:
             layered.update(compress(count(), map(doubtful.__contains__, messages)))
-    return objects.without(layered).objects, np.delete(indexes, list(layered)).tolist()
+    return objects.without(layered), np.delete(indexes, list(layered)).tolist()
 
 
 def _wrappers(objects: Objects) -> Iterator[int]:

@@ -42,8 +42,9 @@ def parse_pairs(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
     """
     pairs: list[tuple[str, str]] = []
     readings = list(_final_object(text).items())
+    # Looking for a name is slow, so the search begins at the word with the first equals sign.
     for in_url, name, escaped, unescaped, single, bare in (
-        _PAIR.findall(text) if "=" in text else ()
+        _PAIR.findall(text, text.rfind(" ", 0, text.index("=")) + 1) if "=" in text else ()
     ):
         if bare:
             found = [(name, bare)] if bare.isalnum() else list(_split(name, bare))

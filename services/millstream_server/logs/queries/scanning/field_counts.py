@@ -14,6 +14,7 @@ from millstream_server.logs.line.fields import Line, as_text
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.queries.fields.tallying.lookup import fields_in
 from millstream_server.logs.queries.fields.tallying.members import is_constant
+from millstream_server.logs.queries.fields.tallying.packed_ids import PackedIds
 from millstream_server.logs.queries.fields.tallying.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
@@ -51,9 +52,16 @@ class _Tally:
         self.lines = 0
         self.types: Counter[str] = Counter()
         self.values: Counter[Any] = Counter()
+        #: This has the values instead of ``values``, as long as all of them fit.
+        self.ids = PackedIds()
+        self.omitted_ids = 0
         self.is_duplicate = True
 
     def count(self, column: Sequence[Any]) -> None:
+        if self.ids.count or not (self.values or is_constant(column)):
+            if not column or self.ids.add(column):
+                return
+            self.values, self.ids = self.ids.counts(), PackedIds()
         if is_constant(column):
             self.values[column[0]] += len(column)
         else:
@@ -101,6 +109,11 @@ class FieldCollector:
         for name in surplus_fields(lines):
             result.dropped_field_lines = max(result.dropped_field_lines, lines[name])
             del tallies[name]
+        for tally in tallies.values():
+            if tally.ids.count:
+                # One more value than can be sent shows the largest dropped count.
+                limit = tally.ids.count if self._asked.value_contains else _SENT_PER_FIELD_MAX + 1
+                tally.values, tally.omitted_ids = tally.ids.frequent(limit)
         sizes = (len(tally.values) for tally in tallies.values())
         values_max = min(_SENT_PER_FIELD_MAX, values_per_field(sizes, _SENT_VALUES_MAX))
         for name, tally in tallies.items():
@@ -108,6 +121,7 @@ class FieldCollector:
                 name=name, lines=tally.lines, types=tally.types, is_duplicate=tally.is_duplicate
             )
             self._write_values(field, self._labels(tally), values_max)
+            field.distinct_values += tally.omitted_ids
 
     def _extend(self, records: list[Fields]) -> None:
         self._records += records
@@ -131,7 +145,7 @@ class FieldCollector:
             tally.is_duplicate &= found.is_duplicate
             for column in found.columns if self._asked.top else ():
                 tally.count(column)
-        value_count = sum(len(tally.values) for tally in self._tallies.values())
+        value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
         self.is_full = len(self._tallies) > _COUNTED_FIELDS_MAX or value_count > _COUNTED_VALUES_MAX
 
     def _labels(self, tally: _Tally) -> dict[str, int]:

@@ -61,8 +61,8 @@ class Found:
         places = {(member.part.place, member.path) for member in inputs}
         is_simple = not special and len(places) <= 1
         if is_simple and name == LEVEL.name and (levels := _known_levels(inputs)):
-            self.columns.append(levels)
-            self.lines = self.types["string"] = len(levels)
+            self.columns += ([level] * count for level, count in levels.items())
+            self.lines = self.types["string"] = levels.total()
         elif field.is_level or not is_simple:
             self._combine(inputs, special)
             self._count_shown_types(members)
@@ -187,6 +187,9 @@ class Found:
             self.types["array"] += len(values)
 
     def _infer_types(self, texts: Sequence[str]) -> None:
+        if all(map(str.isdigit, texts)) and (digits := "".join(texts)) and digits.isascii():
+            self.types["number"] += len(texts)
+            return
         counts = {texts[0]: len(texts)} if is_constant(texts) else Counter(texts)
         for text, count in counts.items():
             if text in ("true", "false"):
@@ -205,13 +208,16 @@ def _without_replaced_headers(name: str, members: list[Member]) -> list[Member]:
     return members if rows else [member for member in members if member not in headers]
 
 
-def _known_levels(members: list[Member]) -> list[str] | None:
-    """Return the usual names if all members are named ``level``, and hold the name of a level."""
+def _known_levels(members: list[Member]) -> Counter[str] | None:
+    """Count the usual names if all members are named ``level``, and hold the name of a level."""
     if not all(member.path == (LEVEL.name,) and member.kind is str for member in members):
         return None
-    texts = list(chain.from_iterable(member.values for member in members))
-    usual = {text: usual_name(text) for text in set(texts)}
-    return None if None in map(rank_of, usual) else list(map(usual.__getitem__, texts))
+    levels: Counter[str] = Counter()
+    for text, count in Counter(chain.from_iterable(member.values for member in members)).items():
+        if rank_of(text) is None:
+            return None
+        levels[usual_name(text)] += count
+    return levels
 
 
 def _type_precedence(member: Member) -> tuple[bool, str, bool]:

@@ -6,12 +6,16 @@ from itertools import chain, repeat
 from operator import countOf
 from typing import Any, NamedTuple
 
+from msgspec import UNSET
+
 from millstream_server.logs.line.fields import NESTED, as_text
 from millstream_server.logs.line.layers import MESSAGE
 
 NAME_LENGTH_MAX = 200
 #: Members are named without these prefixes, which a query also accepts.
 PREFIXES = tuple(f"{key}." for key in (*NESTED, MESSAGE))
+# This many rows usually show that a key is optional.
+_SAMPLE_ROWS = 16
 
 
 class Part(NamedTuple):
@@ -50,7 +54,27 @@ class Member(NamedTuple):
 def members_of(part: Part, rows: Sequence[int], objects: Sequence[Any]) -> Iterator[Member]:
     """Yield the innermost members of one object for each row. A member whose name is already too
     long is not opened."""
-    pending = [Member(part, (), "", rows, objects, dict)]
+    return _innermost([Member(part, (), "", rows, objects, dict)])
+
+
+def members_in_columns(
+    part: Part, rows: Sequence[int], columns: dict[str, list[Any]]
+) -> Iterator[Member]:
+    """Like ``members_of``, given the value or ``UNSET`` that each row has for each key."""
+    indexes = list(range(len(rows)))
+    is_whole = rows == indexes
+    for key, column in columns.items():
+        if UNSET not in column[:_SAMPLE_ROWS] and _has_one_type(column):
+            groups: Iterable[_Group] = [(type(column[0]), rows, column)]
+        else:
+            present = [index for index in indexes if column[index] is not UNSET]
+            own = present if is_whole else [rows[index] for index in present]
+            groups = _by_type(own, [column[index] for index in present])
+        for kind, own_rows, values in groups:
+            yield from _innermost([Member(part, (key,), key, own_rows, values, kind)])
+
+
+def _innermost(pending: list[Member]) -> Iterator[Member]:
     while pending:
         member = pending.pop()
         if len(member.name) > NAME_LENGTH_MAX:
@@ -90,8 +114,12 @@ def _in_lists(outer: Member) -> Iterator[Member]:
 _Group = tuple[Any, Sequence[int], Sequence[Any]]
 
 
+def _has_one_type(values: Sequence[Any]) -> bool:
+    return bool(values) and countOf(map(type, values), type(values[0])) == len(values)
+
+
 def _by_type(rows: Sequence[int], values: Sequence[Any]) -> Iterable[_Group]:
-    if values and countOf(map(type, values), type(values[0])) == len(values):
+    if _has_one_type(values):
         return [(type(values[0]), rows, values)]
     return _grouped(map(type, values), rows, values)
 

@@ -16,6 +16,7 @@ from millstream_server.logs.queries.fields.tallying.members import (
     Member,
     Part,
     is_constant,
+    members_in_columns,
     members_of,
 )
 from millstream_server.storage.batches import kafka_records
@@ -47,13 +48,20 @@ class Records:
         self._records = records
         self._lines = lines
         self.rows = range(len(records))
-        objects, plain = single_layer_objects([record[3] or b"" for record in records])
+        members: list[Member] = []
+        plain: list[int] = []
+        for objects, rows in single_layer_objects([record[3] or b"" for record in records]):
+            plain += rows
+            if columns := objects.columns():
+                members += members_in_columns(_PLAIN, rows, columns)
+            else:
+                members += members_of(_PLAIN, rows, objects.objects)
         #: The rows that are not just a JSON object.
         self.parsed = set(self.rows).difference(plain) if len(plain) < len(records) else set()
         #: The rows with fields that no query can name.
         self.unnamed = {row for row in self.parsed if self.line(row).is_too_deep}
         self.members: dict[str, list[Member]] = defaultdict(list)
-        members = [*members_of(_PLAIN, plain, objects), *self._others()]
+        members += self._others()
         for member in (*members, *_prefixed(members if with_prefixes else []), *self._envelopes()):
             if member.name in self.members or _is_usable(member.name):
                 self.members[member.name].append(member)

@@ -213,6 +213,44 @@ async def test_counts_are_within_their_errors_when_values_and_fields_are_dropped
     assert ids.count_error > ids.values[0].count_error == 0
 
 
+@pytest.mark.parametrize("part", ["", "ff"])
+@pytest.mark.parametrize(
+    "odd",
+    [
+        [],
+        ["abcdefabcdef", "abcdefabcdeF"],
+        ["1500.0000000", "1.50000000E3"],
+        ["123456789012", 123456789012],
+        ["a" * 11, "b" * 13],
+        ["a" * 12 + "\nb", "c" * 10],
+        ["é" * 12, "É" * 12],
+    ],
+)
+async def test_many_ids_of_equal_length_are_counted_exactly_beside_odd_values(odd, part):
+    random = Random(1)
+    ids = [f"{random.getrandbits(48):012x}" for _ in range(1200)]
+    ids += ids[-3:] * 4 + odd * 3
+    log = UnsealedLog(batches_of([json.dumps({"id": each}).encode() for each in ids]))
+    [field] = (await listing(log, fields=["id"], value_contains=part)).fields
+    expected = Counter(digest(str(each)) for each in ids if part in str(each))
+    assert field.distinct_values == len(expected)
+    assert [value.count for value in field.values] == [n for _, n in expected.most_common(5)]
+    assert all(expected[digest(value.value)] == value.count for value in field.values)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_rare_keys_and_odd_lines_among_uniform_lines_agree_with_the_parser(seed):
+    random = Random(seed)
+    lines = [{"level": "warn", "n": number % 7} for number in range(600)]
+    for number, value in enumerate([None, True, 1.5, "2", [1, "a"], {"a": 1}]):
+        random.choice(lines)["n"] = random.choice(lines)[f"rare{number}"] = value
+    values = [json.dumps(line).encode() for line in lines] + list(odd_lines(random, 5)[0])
+    random.shuffle(values)
+    await check_against_the_parser(values)
+    names = {field.name for field in (await listing(UnsealedLog(batches_of(values)))).fields}
+    assert names >= {"rare0", "rare1", "rare2", "rare3", "rare4", "rare5.a"}
+
+
 @pytest.mark.parametrize("alphabet", ["0123456789abcdef", "ghijklmnopqrstuvwxyz"])
 async def test_ids_as_names_are_reported_and_do_not_displace_a_rare_field(alphabet):
     random = Random(1)
