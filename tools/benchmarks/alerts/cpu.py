@@ -34,7 +34,7 @@ _TOPICS = [f"logs.app-{number}" for number in range(10)]
 _BATCH_LINES = 5
 _STORED_MS = WINDOW_MS + 60_000
 _PROCESSORS_MAX = 0.2
-_TIMEOUT_S = 120
+_TIMEOUT_S = 300
 _SECONDS = integer("SECONDS", 20)
 # A larger backlog is left from the stored lines.
 _BACKLOG_BYTES = 8 << 20

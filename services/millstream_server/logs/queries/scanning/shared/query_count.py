@@ -65,7 +65,7 @@ class QueryCount:
         """Count some rows, or the last of them."""
         hits = rows.wanted & (rows.sort_ms >= self._tiers[0].start_ms)
         if self._term is not None:
-            certain, possible = self._term.decide(rows.table)
+            certain, possible = self._term.decide(rows)
             hits, doubtful = hits & certain, hits & possible & ~certain
             if doubtful.any():
                 self._match_lines(rows, doubtful, hits, probes)
@@ -80,7 +80,7 @@ class QueryCount:
             )
         irregular = np.full(len(hits), self._by_signature)
         for name in self._counted_names:
-            irregular |= rows.table.cells(name).irregular()
+            irregular |= rows.irregular(name)
         regular, limit = (hits & ~irregular).nonzero()[0], self._tallies_max
         if len(regular) > limit and len(self._groups(rows, regular)[1]) > limit:
             self._stop_at(rows, regular[-limit], hits)

@@ -7,7 +7,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, Readings, Verdict, as_readings
 from millstream_server.logs.columns.extraction import Lines, extract
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.logs.line.fields import Line
@@ -24,7 +24,7 @@ Positions = NDArray[np.intp]
 
 
 class SharedRows(ABC):
-    """The rows are in the order of their offsets. Everything else is computed on first use."""
+    """A ``Table`` of rows in the order of their offsets, which keeps what queries compute."""
 
     def __init__(self, topic: str, offsets: Integers, sort_ms: Integers, wanted: Mask) -> None:
         self.offsets = offsets
@@ -34,6 +34,8 @@ class SharedRows(ABC):
         self._topic = topic
         self._lines: dict[int, Line] = {}
         self._signatures: dict[int, Signature] = {}
+        self._readings: dict[str, list[Readings | None]] = {}
+        self._irregular: dict[str, Mask] = {}
         self._is_dated = np.zeros(len(offsets), bool)
         self._is_old = np.zeros(len(offsets), bool)
 
@@ -52,6 +54,26 @@ class SharedRows(ABC):
     def may_match(self, query: str) -> bool:
         """False if an index shows that no row matches."""
         return True
+
+    def irregular(self, field: str) -> Mask:
+        """Return the rows whose lines must be parsed for a field."""
+        if (rows := self._irregular.get(field)) is None:
+            rows = self._irregular[field] = self.table.cells(field).irregular()
+        return rows
+
+    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the rows with an accepted cell."""
+        cells = self.table.cells(field)
+        if (readings := self._readings.get(field)) is None:
+            readings = [None if cell is IRREGULAR else as_readings(cell) for cell in cells.distinct]
+            self._readings[field] = readings
+        is_accepted = [cell is not None and accepts(cell) for cell in readings]
+        certain = np.array(is_accepted, bool).take(cells.codes)
+        return Verdict(certain, certain | self.irregular(field))
+
+    def undecided(self) -> Verdict:
+        """Return the verdict that any row may match."""
+        return self.table.undecided()
 
     def line(self, row: int, fields: Fields) -> Line:
         """Return the line of a candidate."""

@@ -80,7 +80,7 @@ def _count(
 ) -> list[QueryCount]:
     """Count the rows before an offset, and return the queries that have counted all of them."""
     for text, probe in list(probes.pending.items()):
-        if (probe.decide(rows.table).certain & rows.wanted).any():
+        if (probe.decide(rows).certain & rows.wanted).any():
             del probes.pending[text]
     deadline_s, is_late, unfinished = time.process_time() + _STEP_S, False, []
     for count in counts:

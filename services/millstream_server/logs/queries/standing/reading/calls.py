@@ -16,7 +16,7 @@ from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.standing.reading.partitions import Failure, Partition
 from millstream_server.logs.queries.standing.reading.progress import Progress
 from millstream_server.logs.queries.standing.reading.scan_queue import ScanQueue
-from millstream_server.logs.queries.standing.reading.scans import Scan
+from millstream_server.logs.queries.standing.reading.scans import Scan, regrouped
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import start_subtask
 
@@ -94,9 +94,9 @@ class Calls:
             self._is_due.clear()
             self._select()
             if self._must_regroup:
-                self._must_regroup, now_ms = False, self._progress.round_ms
+                self._must_regroup = False
                 waiting = [scan for queue in self._queues.values() for scan in queue.take_stored()]
-                self._enqueue([part for scan in waiting for part in scan.regrouped(now_ms)])
+                self._enqueue(regrouped(waiting, self._progress.round_ms))
             has_failures = self._start_polls() | self._retry_scans()
             self._notify()
             await asyncio.sleep(_NOTIFY_S)

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
@@ -17,6 +17,8 @@ from millstream_server.logs.queries.standing.reading.reader import Reader
 _NEW_CHUNKS_MAX = 32
 _QUERIES_PER_SCAN = 256
 _SLOW_MS = 60_000
+# If more new records than this need several scans, those scans wait with the stored records.
+_BACKLOG_RECORDS = 20_000
 # The broker adds this many tallies in about two milliseconds.
 _TALLIES_PER_STEP = 200
 # A query that reaches further back is not preferred, because the others would wait too long.
@@ -92,15 +94,10 @@ class Scan:
                 reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
                 yield
 
-    def regrouped(self, now_ms: int) -> list["Scan"]:
-        """Replace this waiting scan, because some of its queries may have become preferred."""
-        for reader in self.readers:
-            reader.coverage.finish(self.chunk)
-        return _scans(self.chunk, self.readers, now_ms, is_rest=True)
-
     def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["Scan"]:
         """Replace this scan with the scans of the records that it has left over."""
         chunk, scans = replace(self.chunk, failure=None), []
+        is_backlog = self.kind != "new" or len(chunk.offsets) > _BACKLOG_RECORDS
         stopped: defaultdict[int, list[Reader]] = defaultdict(list)
         for reader, result in zip(self.readers, response.standing, strict=False):
             if result.is_slow:
@@ -110,13 +107,13 @@ class Scan:
         start = max((rest.end_offset for rest in response.remaining), default=chunk.offsets.start)
         for stop, readers in stopped.items():
             scans += _scans(
-                replace(chunk, offsets=range(start, stop)), readers, now_ms, is_rest=True
+                replace(chunk, offsets=range(start, stop)), readers, now_ms, is_backlog=is_backlog
             )
         for rest in reversed(response.remaining):
             part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
             if rest.HasField("bound_ms"):
                 part.bound_ms = min(part.bound_ms, rest.bound_ms)
-            scans += _scans(part, self.readers, now_ms, is_rest=True)
+            scans += _scans(part, self.readers, now_ms, is_backlog=is_backlog)
         for reader in self.readers:
             reader.coverage.finish(self.chunk)
         return scans
@@ -158,19 +155,29 @@ def next_scans(
     return scans
 
 
+def regrouped(waiting: Iterable[Scan], now_ms: int) -> list[Scan]:
+    """Replace waiting scans of stored records, because some queries have become preferred."""
+    alike: dict[tuple[object, ...], tuple[Chunk, list[Reader]]] = {}
+    for scan in waiting:
+        alike.setdefault(astuple(scan.chunk), (scan.chunk, []))[1].extend(scan.readers)
+        for reader in scan.readers:
+            reader.coverage.finish(scan.chunk)
+    return [scan for shared in alike.values() for scan in _scans(*shared, now_ms, is_backlog=True)]
+
+
 def _needs(reader: Reader, chunk: Chunk) -> bool:
     return reader.is_active and chunk.bound_ms >= max(reader.since_ms, chunk.times_ms.start)
 
 
 def _scans(
-    chunk: Chunk, readers: Iterable[Reader], now_ms: int, *, is_rest: bool = False
+    chunk: Chunk, readers: Iterable[Reader], now_ms: int, *, is_backlog: bool = False
 ) -> list[Scan]:
     if not (chunk.offsets and chunk.times_ms):
         return []
     members: defaultdict[Kind, list[Reader]] = defaultdict(list)
     for reader in readers:
         if _needs(reader, chunk):
-            members[_kind(reader, chunk, now_ms, is_rest=is_rest)].append(reader)
+            members[_kind(reader, chunk, now_ms, is_backlog=is_backlog)].append(reader)
     scans = []
     for kind, alike in members.items():
         size = 1 if kind == "slow" else _QUERIES_PER_SCAN
@@ -180,11 +187,11 @@ def _scans(
     return scans
 
 
-def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_rest: bool) -> Kind:
+def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_backlog: bool) -> Kind:
     if reader.slow_until_ms > now_ms:
         return "slow"
     if chunk.is_new:
-        return "stored" if is_rest else "new"
+        return "stored" if is_backlog else "new"
     is_short = reader.start_ms >= now_ms - _PREFERRED_MS_MAX
     is_preferred = reader.is_preferred and is_short and chunk.bound_ms >= reader.start_ms
     return "preferred" if is_preferred else "stored"

@@ -58,7 +58,8 @@ class Buckets:
 
     def shrink(self, bytes_max: int) -> None:
         """Drop the smallest groups of the largest buckets until the rest fits."""
-        self._forget(list(self._windows))
+        if self._cached_groups * _GROUP_BYTES > bytes_max // 2:
+            self._forget(list(self._windows))
         while self.size_bytes > bytes_max:
             largest = max(bucket.size_bytes for bucket in self._buckets.values())
             for start_ms, bucket in self._buckets.items():
