@@ -2,6 +2,7 @@
 library is missing, as in an installation of only the SDK, it prints what to install."""
 
 import gc
+import io
 import signal
 import sys
 from types import FrameType
@@ -24,6 +25,7 @@ def main() -> int:
     # grace period. Nodes replace this handler with their own.
     signal.signal(signal.SIGTERM, terminate)
     collect_garbage_rarely()  # before the imports, which create many objects and no garbage
+    _buffer_stdout()
     code = _run()
     if terminated:
         sys.stdout.flush()
@@ -34,6 +36,16 @@ def main() -> int:
         return 128 + signal.SIGTERM
     gc.freeze()  # avoids a full garbage collection at exit
     return code
+
+
+def _buffer_stdout() -> None:
+    """Replace an unbuffered stdout with a line-buffered one. With PYTHONUNBUFFERED, Python silently
+    drops the rest of a write that the kernel interrupts."""
+    stdout = sys.stdout
+    if isinstance(raw := getattr(stdout, "buffer", None), io.RawIOBase):
+        sys.stdout = io.TextIOWrapper(
+            io.BufferedWriter(raw), stdout.encoding, stdout.errors, line_buffering=True
+        )
 
 
 def _run() -> int:

@@ -1,7 +1,6 @@
 """Writes batches of records to stdout."""
 
 import codecs
-import errno
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TextIO
@@ -50,7 +49,7 @@ class RecordWriter:
                 elif self._recodes:
                     self._output.stdout.write(data.decode())
                 else:
-                    self._write_bytes(memoryview(data))
+                    self._output.bytes.write(data)
             self._output.stdout.flush()
         except BrokenPipeError:
             self._output.discard()
@@ -62,12 +61,4 @@ class RecordWriter:
             text = visible_lines(data.decode(encoding, "surrogateescape"))
         else:
             text = visible_json(data.decode())
-        self._write_bytes(memoryview(text.encode(encoding, "backslashreplace")))
-
-    def _write_bytes(self, data: memoryview) -> None:
-        # With PYTHONUNBUFFERED, the stream may write only a part, for example at Ctrl-Z.
-        while data:
-            written = self._output.bytes.write(data)
-            if not written:
-                raise BlockingIOError(errno.EAGAIN, "stdout is full, and is in non-blocking mode")
-            data = data[written:]
+        self._output.bytes.write(text.encode(encoding, "backslashreplace"))

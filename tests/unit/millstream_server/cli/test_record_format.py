@@ -134,19 +134,3 @@ def test_json_is_written_in_the_encoding_of_stdout():
     output = Output(form="jsonl", stdout=io.TextIOWrapper(written, "latin-1"))
     RecordWriter(output, RecordFormat("")).write(columns_of([Read(value="ü".encode())]))
     assert b'"value": "\xfc"' in written.getvalue()
-
-
-class NarrowPipe(io.BytesIO):
-    """Accepts two bytes per call and six in total, like an unbuffered, non-blocking pipe."""
-
-    def write(self, data):
-        return super().write(data[:2]) if self.tell() < 6 else None
-
-
-def test_a_partial_write_is_continued_and_a_rejected_write_is_an_error():
-    pipe = NarrowPipe()
-    writer = RecordWriter(Output(stdout=io.TextIOWrapper(pipe)), RecordFormat("%v"))
-    writer.write(columns_of([Read(value=b"abcdef")]))
-    assert pipe.getvalue() == b"abcdef"
-    with pytest.raises(BlockingIOError):
-        writer.write(columns_of([Read()]))

@@ -47,3 +47,29 @@ def test_sigterm_stops_a_command_cleanly() -> None:
         process.terminate()
         assert process.stdout.read() == b"closed\n"
     assert process.returncode == -signal.SIGTERM
+
+
+SHORT_WRITES = """
+import io, sys
+from millstream_server.cli.start import main
+
+class Interrupted(io.FileIO):
+    def write(self, data):
+        return super().write(data[:{limit}]) or None
+
+sys.stdout = sys.__stdout__ = io.TextIOWrapper(Interrupted(1, "w"), write_through=True)
+sys.exit(main())
+"""
+
+
+def test_unbuffered_stdout_continues_a_partial_write_and_reports_a_rejected_write() -> None:
+    whole, partial, rejected = (
+        subprocess.run(
+            [sys.executable, "-c", SHORT_WRITES.format(limit=limit), "--version"],
+            capture_output=True,
+            check=False,
+        )
+        for limit in (None, 1, 0)
+    )
+    assert (partial.returncode, partial.stdout, partial.stderr) == (0, whole.stdout, b"")
+    assert rejected.returncode
