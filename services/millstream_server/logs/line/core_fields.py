@@ -104,7 +104,8 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
             _fill(core, field, field.locate_in_pairs(line))
     chain = raised_in(core.get(MESSAGE, line.free_text), core.get("exception", ""))
     for role, raised in zip(("exception", "cause"), chain, strict=False):
-        core |= {f"{role}_{part}": _text(text) for part, text in raised._asdict().items() if text}
+        texts = {"type": raised.type, "message": raised.message, "frame": raised.frame}
+        core |= {f"{role}_{part}": _text(text) for part, text in texts.items() if text}
     parts = line.message_and_trace()
     if parts and "exception" not in core and core.get(MESSAGE) == line.messages()[0]:
         core[MESSAGE], core["exception"] = parts

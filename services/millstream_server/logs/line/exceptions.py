@@ -1,8 +1,11 @@
 """Finds the type, message and innermost frame of an exception, and of its root cause."""
 
 import re
-from itertools import pairwise
+from collections.abc import Iterator
+from itertools import dropwhile, pairwise
 from typing import NamedTuple
+
+from millstream_server.logs.line.frames import Frame, origin_of
 
 _LINE_LENGTH_MAX = 1000
 # Both ends matter: Python prints the root cause first, and Java prints it last.
@@ -26,6 +29,7 @@ _AT_FRAME = re.compile(r"\s++at (?:async )?(\S.*)")
 _CAUSE = re.compile(r"[Cc]aused by: |\s++\[cause\]: |\s++\[errors\]: \[")
 _DOTNET_CAUSE = "---> "
 _DOTNET_CAUSE_END = "--- End of inner exception stack trace ---"
+_DOTNET_AWAIT = "--- End of stack trace from previous location"
 _DOTNET_PLACE = re.compile(r"\) in (.*):line \d")
 _PLACE = re.compile(r"(.*?)(?::\d++){1,2}(?:\)|$| \{|,)|([\w$]++\.\w++)\)")
 
@@ -41,6 +45,8 @@ class Raised(NamedTuple):
     message: str
     #: The function and its file, without the folder and line number, which deployments change.
     frame: str
+    #: The innermost frame of the application, if ``frame`` belongs to a library.
+    caller: str = ""
 
 
 def exceptions_in(text: str) -> list[Raised]:
@@ -55,19 +61,16 @@ def exceptions_in(text: str) -> list[Raised]:
     return list(dict.fromkeys(found or _with_at_frames(lines)))
 
 
-def _frame(function: str, path: str) -> str:
-    file = path.replace("\\", "/").rpartition("/")[2]
-    return f"{function} ({file})" if function and file else function or file
-
-
 def _python(lines: list[str]) -> list[Raised]:
     found: list[Raised] = []
-    last, frame, expects_heading, previous = 0, "", False, ""
+    frames: list[Frame] = []
+    last, expects_heading, previous = 0, False, ""
     for line in filter(None, lines):
         margin = _GROUP_MARGIN.match(line)
         content = line[margin.end() :] if margin else line
         if place := _PYTHON_FRAME.match(content):
-            frame, expects_heading = _frame(place[2] or "", place[1]), True
+            frames.append(Frame(place[2] or "", place[1]))
+            expects_heading = True
         elif content.startswith(_PYTHON_LINKS) or (margin and content.startswith("-+-")):
             # A cause that was never raised has no frames.
             if not found and (heading := _HEADING.match(previous)):
@@ -76,8 +79,8 @@ def _python(lines: list[str]) -> list[Raised]:
         elif expects_heading and (heading := _HEADING.match(content)):
             if not margin or len(margin[1]) <= _TOP_GROUP_INDENT:
                 last = len(found)
-            found.append(Raised(heading[1], heading[2] or "", frame))
-            frame, expects_heading = "", False
+            found.append(Raised(heading[1], heading[2] or "", *origin_of(frames[::-1])))
+            frames, expects_heading = [], False
         previous = content
     causes = [
         raised
@@ -88,19 +91,21 @@ def _python(lines: list[str]) -> list[Raised]:
 
 
 def _go(lines: list[str]) -> list[Raised]:
-    heading, frame = next(filter(None, map(_GO_HEADING.search, lines)), None), ""
+    heading = next(filter(None, map(_GO_HEADING.search, lines)), None)
+    frames: list[Frame] = []
     for call, line in pairwise(lines):
-        if frame and call.startswith("goroutine "):
+        if frames and call.startswith(("goroutine ", "created by ")):
             break
         if place := _GO_PLACE.match(line):
             function = (call.rpartition("(")[0] if call.endswith(")") else call).strip()
             if function in ("panic", "runtime.gopanic"):  # The frames so far only recovered.
-                frame = ""
-            elif not frame and not function.startswith(_GO_RUNTIME):
-                frame = _frame(function.rpartition("/")[2], place[1])
+                frames.clear()
+            elif not function.startswith(_GO_RUNTIME):
+                frames.append(Frame(function.rpartition("/")[2], place[1]))
     if heading:
-        return [Raised(heading[1], heading[2], frame)]
-    return [Raised("panic", "", frame)] if any(line.startswith("panic(") for line in lines) else []
+        return [Raised(heading[1], heading[2], *origin_of(frames))]
+    has_panic = any(line.startswith("panic(") for line in lines)
+    return [Raised("panic", "", *origin_of(frames))] if has_panic else []
 
 
 def _with_at_frames(lines: list[str]) -> list[Raised]:
@@ -126,20 +131,29 @@ def _with_at_frames(lines: list[str]) -> list[Raised]:
 
 def _raised(headings: list[str], lines: list[str]) -> list[Raised]:
     """Return an exception if one of ``headings`` names it. Its frame is the first in ``lines``."""
-    frame = next((_at_frame(found[1]) for found in map(_AT_FRAME.match, lines) if found), "")
+    frame, caller = origin_of(_first_frames(lines))
     texts = [_INTRODUCTION.sub("", line, count=1) for line in reversed(headings)]
     for find in (_TYPED_HEADING.match, _TYPED_HEADING.search, _HEADING.match)[: 3 if frame else 1]:
         if heading := next(filter(None, map(find, texts)), None):
-            return [Raised(heading[1], (heading[2] or "").strip(), frame)]
+            return [Raised(heading[1], (heading[2] or "").strip(), frame, caller)]
     return []
 
 
-def _at_frame(text: str) -> str:
+def _first_frames(lines: list[str]) -> Iterator[Frame]:
+    """Yield the frames up to the next exception."""
+    for line in dropwhile(lambda line: not _AT_FRAME.match(line), lines):
+        if found := _AT_FRAME.match(line):
+            yield _at_frame(found[1])
+        elif _DOTNET_AWAIT not in line:
+            return
+
+
+def _at_frame(text: str) -> Frame:
     function, parenthesis, rest = text.partition("(")
     if not parenthesis:  # An anonymous function of JavaScript has only a place.
         place = _PLACE.match(text)
-        return _frame("", (place and place[1]) or text)
+        return Frame("", (place and place[1]) or text)
     place = _DOTNET_PLACE.search(rest) or _PLACE.match(rest)
     # Java puts a module and its version before the class.
     function = function.strip().rpartition("/")[2]
-    return _frame(function, next(filter(None, place.groups()), "") if place else "")
+    return Frame(function, next(filter(None, place.groups()), "") if place else "")

@@ -31,6 +31,8 @@ _GENERATED = re.compile(
 _TELLING_KEY = re.compile(
     r"(?i)(?:event|action|type|kind|operation|method|reason|error|^err|^op|^text|^log|^body)$"
 )
+_REQUEST_LINE = re.compile(r"[A-Z]++ \S++ HTTP/[\d.]++")
+_STATUS = Field("status")
 _MEMBERS_MAX = 40
 _DEPTH_MAX = 3
 _EXAMPLE_LENGTH_MAX = 300
@@ -41,7 +43,7 @@ class Signature(NamedTuple):
 
     #: The standard level, or empty.
     level: str
-    #: The masked message, or the type and innermost frame of an exception and of its cause.
+    #: The masked message, or the type and the frames of an exception and of its cause.
     text: str
 
     @property
@@ -59,7 +61,9 @@ def signature_of(line: Line) -> Signature:
     """Return the signature of a line."""
     message, chain = _content(line)
     if chain:
-        text = " < ".join(_AT.join(filter(None, (raised.type, raised.frame))) for raised in chain)
+        text = " < ".join(
+            _AT.join(filter(None, (raised.type, raised.frame, raised.caller))) for raised in chain
+        )
         text = _GENERATED.sub("<*>", one_line(text))[:TEXT_LENGTH_MAX]
     elif isinstance(message, str):
         text = masked(message) or '""'
@@ -80,6 +84,8 @@ def example_of(line: Line) -> str:
         text = ", caused by ".join(": ".join(filter(None, raised[:2])) for raised in chain)
         if heading and chain[0].type not in heading and "Traceback (" not in heading:
             text = f"{heading}: {text}"
+    elif _REQUEST_LINE.fullmatch(text) and (status := _STATUS.first_text(line)):
+        text = f"{text} {status}"
     text = one_line(text[: 4 * _EXAMPLE_LENGTH_MAX])
     return text if len(text) <= _EXAMPLE_LENGTH_MAX else f"{text[: _EXAMPLE_LENGTH_MAX - 1]}…"
 

@@ -8,6 +8,7 @@ import pytest
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.patterns.signatures import signature_of
+from tests.fakes.memory_search import MemoryCluster
 
 
 def lookup():
@@ -23,7 +24,7 @@ def gather(*members):
 
 
 def caught(function, *arguments):
-    with pytest.raises((KeyError, RuntimeError, ExceptionGroup)) as raised:
+    with pytest.raises((KeyError, ValueError, RuntimeError, ExceptionGroup)) as raised:
         function(*arguments)
     return raised.value
 
@@ -130,3 +131,46 @@ def test_line_numbers_and_generated_names_do_not_change_the_signature_of_an_exce
 )
 def test_frames_without_a_type_are_no_exception(value):
     assert not interpret(line_of(value)).HasField("exception_type")
+
+
+def python_trace(*paths):
+    frames = "".join(f'  File "{path}", line 1, in f\n' for path in paths)
+    return f"Traceback (most recent call last):\n{frames}OSError: x"
+
+
+PACKAGES = "/v/lib/python3.12/site-packages"
+IN_LIBRARIES = {
+    "json.decoder.JSONDecodeError @ raw_decode (decoder.py) @ caught (test_exceptions.py)": printed(
+        json.loads, "x"
+    ),
+    "OSError @ f (db.py) @ f (cart.py)": python_trace("/main.py", "/cart.py", f"{PACKAGES}/db.py"),
+    "OSError @ f (<frozen os>) @ f (shop.py)": python_trace(f"{PACKAGES}/shop.py", "<frozen os>"),
+    "OSError @ f (cart.py)": python_trace("/main.py", f"{PACKAGES}/web.py", "/cart.py"),
+    "SyntaxError @ JSON.parse @ pay (cart.js)": (
+        "SyntaxError: x\n    at JSON.parse (<anonymous>)\n    at read (node:fs:1:2)\n"
+        "    at load (/srv/node_modules/a/b.js:1:2)\n    at pay (/srv/cart.js:1:2)"
+    ),
+    "java.io.IOException @ java.io.File.open (File.java) @ shop.Cart.pay (Cart.java)": (
+        "java.io.IOException: x\n\tat java.base/java.io.File.open(File.java:1)\n"
+        "\tat org.apache.Io.read(Io.java:1)\n\tat shop.Cart.pay(Cart.java:1)"
+    ),
+    "System.FormatException @ System.Guid.Parse @ Shop.Cart.Pay": (
+        "System.FormatException: x\n   at System.Guid.Parse(String s)\n"
+        "--- End of stack trace from previous location ---\n   at Shop.Cart.Pay()"
+    ),
+    "panic @ strings.Repeat (strings.go) @ main.pay (cart.go)": (
+        "panic: x\ngoroutine 1 [running]:\nstrings.Repeat()\n"
+        "\t/usr/local/go/src/strings/strings.go:1\nmain.pay()\n\t/src/cart.go:1"
+    ),
+}
+
+
+@pytest.mark.parametrize("signature", IN_LIBRARIES)
+def test_an_exception_in_a_library_is_also_distinguished_by_the_frame_of_the_application(signature):
+    assert signature_of(line_of(IN_LIBRARIES[signature])).text == signature
+
+
+@pytest.mark.parametrize("signature", IN_LIBRARIES)
+async def test_a_signature_with_two_frames_finds_its_line(signature):
+    cluster = MemoryCluster(logs=[list(IN_LIBRARIES.values())])
+    assert len((await cluster.search(f'@pattern="{signature}"')).hits) == 1

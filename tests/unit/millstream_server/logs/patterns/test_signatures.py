@@ -71,3 +71,8 @@ def test_a_huge_line_has_a_short_signature_with_both_of_its_ends(filler):
 def test_a_query_matches_a_template_and_still_finds_fields_named_pattern(query, matches):
     line = line_of({"message": "Job backup 7 failed", "pattern": "plaid", "@pattern": "dots"})
     assert parse_query(query).matches(line) == matches
+
+
+def test_the_example_of_an_access_line_has_its_status():
+    line = line_of('::1 - - [31/Jan/2026:12:00:00 +0000] "GET /orders/7 HTTP/1.1" 502 1')
+    assert example_of(line) == "GET /orders/7 HTTP/1.1 502"
