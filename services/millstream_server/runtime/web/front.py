@@ -174,7 +174,8 @@ async def _call(context: WebContext) -> None:
         response.end(Status.of(error))
         return
     if not protocol.carries(stream=method.server_streaming):
-        raise HttpError(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
+        kind = "streams its responses" if method.server_streaming else "is a unary method"
+        raise HttpError(415, Reason.INVALID_REQUEST, f"{method.name} {kind}: {_CONTENT_TYPES}")
     translation = RpcTranslation(method, protocol, response, context.converter)
     await WebCall(context, request.path.decode(), translation).run()
 

@@ -1,11 +1,12 @@
 """Turns requests from JSON into Protobuf, and responses back. This module does no I/O.
 
 Unknown fields follow the rule of ``requests``. A name does not tell whether its field may be
-ignored, so calls that change something reject all unknown fields.
+ignored, so calls that change something reject all unknown fields. Searches warn about them.
 """
 
 import json
 import re
+from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any
 
@@ -18,11 +19,14 @@ from millstream_server.runtime.rpc.requests import refuses_unknown_fields, unkno
 # This is lower than the limit for Protobuf, because parsed JSON takes up to thirty times its size
 # in memory.
 JSON_BYTES_MAX = 4 * 1024 * 1024
+_WARNINGS_MAX = 5
+_NAME_LENGTH_MAX = 100
+_PROGRESS = "millstream.v1.SearchProgress"
 _BASE64 = re.compile(r"[A-Za-z0-9+/_-]*+={0,2}")
 
 
-def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
-    """The serialised request. Raises ServiceError."""
+def request_from_json(method: MethodDescriptor, text: bytes) -> tuple[bytes, list[str]]:
+    """Return the serialised request, and warnings about its ignored keys. Raises ServiceError."""
     if len(text) > JSON_BYTES_MAX:
         raise ServiceError(
             Reason.REQUEST_TOO_LARGE,
@@ -34,19 +38,31 @@ def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
         document = json.loads(text.decode(), object_pairs_hook=_object)
         # JSON allows unpaired surrogates, which the Protobuf library cannot handle.
         json.dumps(document, ensure_ascii=False).encode()
-        _check(document, method.input_type, strict)
+        unknown = list(dict.fromkeys(_check(document, method.input_type, strict)))
         json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
     except (ValueError, OverflowError, RecursionError, json_format.ParseError) as error:
         raise ServiceError(
             Reason.INVALID_REQUEST, f"the body is not a {method.input_type.name} in JSON: {error}"
         ) from None
-    return message.SerializeToString()
+    return message.SerializeToString(), [_warning(*key) for key in unknown[:_WARNINGS_MAX]]
 
 
-def response_to_json(method: MethodDescriptor, data: bytes) -> bytes:
-    """A serialised response as JSON."""
+def response_to_json(method: MethodDescriptor, warnings: Sequence[str], data: bytes) -> bytes:
+    """A serialised response as JSON. The progress of a search receives the warnings."""
     message = message_factory.GetMessageClass(method.output_type).FromString(data)
+    progress: Any = getattr(message, "progress", None)
+    if warnings and progress is not None and progress.DESCRIPTOR.full_name == _PROGRESS:
+        progress.warnings.extend(warnings)
+        progress.hints.extend(warnings)
     return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
+
+
+def _warning(name: str, message_type: Any) -> str:
+    known = ", ".join(field.json_name for field in message_type.fields)
+    return (
+        f"The unknown key {name[:_NAME_LENGTH_MAX]!r} was ignored. "
+        f"The keys of {message_type.name} are {known}."
+    )
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -56,9 +72,10 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _check(document: Any, message_type: Any, strict: bool) -> None:
+def _check(document: Any, message_type: Any, strict: bool) -> Iterator[tuple[str, Any]]:
     """Reject input that the library would silently drop: text in place of a message, the
-    characters of bytes that are not base64, and a field under both of its names."""
+    characters of bytes that are not base64, and a field under both of its names. Yield each
+    ignored key with the type of its message."""
     if not isinstance(document, dict):
         raise ValueError(f"a {message_type.name} must be an object")
     fields = _fields_of(message_type)
@@ -69,20 +86,21 @@ def _check(document: Any, message_type: Any, strict: bool) -> None:
                 raise ServiceError(
                     Reason.UNSUPPORTED, unknown_field_sentence(name, message_type.name)
                 )
+            yield name, message_type
         elif name != field.name and field.name in document:
             raise ValueError(f"{name} and {field.name} are the same field")
         elif value is not None:
-            _check_field(value, field, strict)
+            yield from _check_field(value, field, strict)
 
 
-def _check_field(value: Any, field: Any, strict: bool) -> None:
+def _check_field(value: Any, field: Any, strict: bool) -> Iterator[tuple[str, Any]]:
     values = value if field.is_repeated and isinstance(value, list) else [value]
     if field.message_type and field.message_type.GetOptions().map_entry:
         values = list(value.values()) if isinstance(value, dict) else []
         field = field.message_type.fields_by_name["value"]
     for text in values:
         if field.message_type:
-            _check(text, field.message_type, strict)
+            yield from _check(text, field.message_type, strict)
         elif field.type == FieldDescriptor.TYPE_BYTES and not (
             isinstance(text, str) and _BASE64.fullmatch(text)
         ):

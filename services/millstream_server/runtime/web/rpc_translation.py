@@ -25,6 +25,7 @@ class RpcTranslation:
         self._protocol = protocol
         self._response = response
         self._converter = converter
+        self._warnings: list[str] = []
 
     def timeout_s(self) -> float | None:
         """See ``Translation``."""
@@ -34,7 +35,8 @@ class RpcTranslation:
         """See ``Translation``."""
         data = await self._converter.request(self._protocol.request, body)
         if self._protocol.is_json:
-            data = await self._converter.request(partial(request_from_json, self._method), data)
+            convert = partial(request_from_json, self._method)
+            data, self._warnings = await self._converter.request(convert, data)
         return data
 
     def begin(self) -> None:
@@ -44,7 +46,8 @@ class RpcTranslation:
     async def send(self, message: bytes) -> None:
         """See ``Translation``."""
         if self._protocol.is_json:
-            message = await self._converter.run(partial(response_to_json, self._method), message)
+            convert = partial(response_to_json, self._method, self._warnings)
+            message = await self._converter.run(convert, message)
         await self._response.send(message)
 
     def end(self, status: Status) -> None:

@@ -176,6 +176,7 @@ async def test_what_is_refused_reaches_no_handler(broker: Broker, version: int) 
         ({"origin": "http://node"}, 403, "cors.allowed.origins"),
         ({"kind": "text/plain"}, 415, "content-type must be"),
         ({"path": f"/{SERVICE}/Subscribe"}, 415, "for a stream"),
+        ({"path": f"/{SERVICE}/Subscribe"}, 415, "Subscribe streams its responses"),
         ({"method": "GET"}, 405, "POST"),
         ({"path": f"/{SERVICE}/Produce"}, 501, "Produce takes a stream of requests"),
         ({"path": f"/{SERVICE}/Missing"}, 501, "no public method"),

@@ -10,10 +10,14 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1 import metadata_service_pb2
+from millstream.v1 import metadata_service_pb2, search_service_pb2
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.rpc.errors import status_of
-from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX, request_from_json
+from millstream_server.runtime.web.json_messages import (
+    JSON_BYTES_MAX,
+    request_from_json,
+    response_to_json,
+)
 
 METHODS = {
     method.name: method
@@ -30,7 +34,7 @@ def test_a_request_arrives_as_it_was(key: str, value: bytes, number: int, as_pro
     record = pb.PublishRecord(key_text=key, value=value)
     request = pb.PublishRequest(records=[record], expected_offset=number)
     text = json_format.MessageToJson(request, preserving_proto_field_name=as_proto).encode()
-    assert request_from_json(METHODS["Publish"], text) == request.SerializeToString()
+    assert request_from_json(METHODS["Publish"], text) == (request.SerializeToString(), [])
 
 
 @pytest.mark.parametrize(
@@ -54,7 +58,7 @@ def test_a_change_is_refused_unless_all_of_it_is_understood(text: bytes, sentenc
 
 
 def test_reading_ignores_unknown_fields_but_no_wrong_ones() -> None:
-    assert request_from_json(METHODS["Subscribe"], b'{"newer": 1}') == b""
+    assert request_from_json(METHODS["Subscribe"], b'{"newer": 1}')[0] == b""
     with pytest.raises(ServiceError, match="a Position must be an object"):
         request_from_json(METHODS["Subscribe"], b'{"start": "earliest"}')
 
@@ -75,3 +79,22 @@ def test_odd_documents_raise_only_refusals_that_can_be_sent() -> None:
             request_from_json(method, json.dumps(odd_value(chance, method.input_type)).encode())
         except ServiceError as error:
             status_of(error)
+
+
+@pytest.mark.parametrize(
+    ("name", "body", "unknown", "known"),
+    [
+        ("Search", b'{"count": {"stats": []}}', "stats", "statistics"),
+        ("ListFields", b'{"qeury": "a"}', "qeury", "query"),
+        ("ListPatterns", b'{"new": "1h"}', "new", "newSince"),
+    ],
+)
+def test_a_search_warns_about_an_unknown_key(
+    name: str, body: bytes, unknown: str, known: str
+) -> None:
+    method = search_service_pb2.DESCRIPTOR.services_by_name["SearchService"].methods_by_name[name]
+    _, warnings = request_from_json(method, body)
+    [warning] = json.loads(response_to_json(method, warnings, b""))["progress"]["warnings"]
+    assert f"{unknown!r} was ignored" in warning
+    assert known in warning
+    assert response_to_json(METHODS["Subscribe"], warnings, b"") == b"{}"
