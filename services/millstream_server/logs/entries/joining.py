@@ -28,6 +28,9 @@ _PYTHON_TOP_FRAME = re.compile(r'(?:  \| )?  File ".*, in (?:<module>|_run_modul
 _PYTHON_GROUP_END = "    +" + "-" * 36
 _PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct")
 _PYTHON_EXCEPTION = re.compile(r"[\w.<>]+(?::|$)")
+# pydantic lists the name of each invalid field, and below it an indented reason.
+_INVALID_FIELDS = re.compile(r"ValidationError: (\d++) validation errors? for ")
+_FIELD_PATH = re.compile(r"\S++(?:(?: -> |, )\S++)*+$")
 _EXCEPTION = re.compile(r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w$]*+(?::|$| [\[(])")
 _QUALIFIED_EXCEPTION = re.compile(r"(?:[\w$]++\.)++[\w$]*(?:Exception|Error): ")
 _UNCAUGHT = ("Exception in thread ", "Unhandled exception. ")
@@ -101,6 +104,7 @@ class Joiner:
         self._previous = first
         self._count = 1
         self._free_lines = 0
+        self._invalid_fields = 0
         self._trace = _Trace.NONE
         if _PYTHON.search(start):
             self._trace = _Trace.PYTHON_FRAMES
@@ -145,6 +149,8 @@ class Joiner:
         if start.startswith(_PYTHON_CHAIN):
             return self._trace is not _Trace.NONE and self._enter(_Trace.PYTHON_CHAIN)
         if self._trace is _Trace.PYTHON_FRAMES and _PYTHON_EXCEPTION.match(start):
+            invalid = _INVALID_FIELDS.search(start)
+            self._invalid_fields = int(invalid[1]) if invalid else 0
             return self._enter(_Trace.PYTHON_END)
         if _EXCEPTION.match(start):
             return self._announces_trace() and self._enter(_Trace.MESSAGE)
@@ -189,6 +195,9 @@ class Joiner:
         return _indentation(start) > _indentation(self._start)
 
     def _continues_message(self, start: str) -> bool:
+        if self._invalid_fields and _FIELD_PATH.match(start):
+            self._invalid_fields -= 1
+            return True
         self._free_lines += 1
         if self._free_lines > _FREE_LINES_MAX or start.startswith(_GO + _UNCAUGHT):
             return False

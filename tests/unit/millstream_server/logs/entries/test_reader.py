@@ -40,7 +40,9 @@ NODE = "/a.js:1\npay()\n^\n\nError: no stock\n    at f (/a.js:1:2)\n\nNode.js v2
 JAVA_HEADER = "Jan 05, 2026 9:32:46 PM shop.Cart pay"
 ZAP = f"{NOW}\tERROR\tm.go:7\tboom\nmain.main\n\t/m.go:7\nnet/http.(*conn).serve\n\t/s.go:2"
 PG = "2026-01-05 08:00:00.123 UTC [71] app@shop "
+INVALID = PYTHON.replace("KeyError: 7", "pydantic_core.ValidationError: 2 validation errors for U")
 ENTRIES = {
+    "pydantic": [f"ERROR:    failed\n{INVALID}\nage\n  Too low\npets.0\n  Field required", "done"],
     "python": [f"{ERROR}\n{PYTHON}", f"{WARNING}\n{PYTHON}", f"{ERROR}\n{CRASH}", INFO],
     "chained": [f"{ERROR}\n{PYTHON}{DURING}{PYTHON}{CAUSE}{PYTHON}", INFO],
     "long message": [f"{ERROR}\n{PYTHON}\nname\n  Field required", "INFO:     started"],
