@@ -86,6 +86,10 @@ def fields(
             else:
                 screen.write_rows(rendering.overview(found, screen.width))
             screen.note(rendering.footnote(found))
-        for warning in rendering.omissions(found, names):
+        missing, known = rendering.missing_names(found, names), []
+        if missing and not session.progress.failures:
+            others = session.summary(search_fields, since=since_ms, until=until_ms, top=0)
+            known = [other.name for other in others]
+        for warning in rendering.omissions(found, missing, known):
             screen.warn(warning)
     conclude(session, query or ())

@@ -81,6 +81,11 @@ def patterns(
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
     since_ms, until_ms = time_range_of(since, until, start_ms)
     new_ms = time_of("--new-since", new_since, start_ms)
+    if new_ms is not None and new_ms > start_ms:
+        raise UsageError(
+            f"--new-since {new_since} is in the future ({describe_time(new_ms)}); "
+            "name an earlier day, as in 'yesterday 23:00'"
+        )
     if new_ms is not None and since_ms is not None and since_ms >= new_ms:
         raise UsageError(
             f"--since {since} must be earlier than --new-since {new_since}, because the lines "

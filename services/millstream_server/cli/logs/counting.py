@@ -7,6 +7,7 @@ from typing import Any
 
 from millstream import SearchCount, SearchCut, SearchProgress
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.logs.hints import counting_hints
 from millstream_server.cli.logs.local_counts import Period, in_whole_buckets, local_counts
 from millstream_server.cli.logs.rendering.counts import (
     Step,
@@ -72,6 +73,9 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
         screen.note(f"These are the top {len(shown):,} of {len(counts):,} groups: use --all.")
     if form != "jsonl" and sum(count.hits for count in counts) > session.hits:
         screen.note("A line with several values is in several groups, but once in the total.")
+    lacks_values = counts and not any(any(count.values) for count in counts)
+    for hint in counting_hints(session.query, grouping.stats, fields if lacks_values else ()):
+        screen.hint(hint)
     warnings = progress.warnings
     if cut := searches.cut:
         (screen.warn if cut.message in warnings else screen.note)(cut.message)

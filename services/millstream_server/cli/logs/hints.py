@@ -17,6 +17,25 @@ _ONE_WORD = re.compile(r"(?:service|level|host|container|logger|method|trace_id)
 _KEYWORDS = frozenset({"AND", "OR", "NOT"})
 # A pattern must begin with a name, since one such as `*` matches every topic.
 _TOPIC = re.compile(r"\w[\w.-]*\*?", re.ASCII)
+_STATISTIC = re.compile(r"(?i)(?:sum|avg|min|max|median|distinct|p[\d.]+)\(\S+\)")
+_FRACTION = re.compile(r"(?i)p(0\.[5-9]\d*)\s*\(")
+_FIELD = re.compile(r"[\w@][\w.]*")
+
+
+def counting_hints(query: str, stats: Sequence[str], empty_fields: Sequence[str]) -> Iterator[str]:
+    """Yield the hints for a count. ``empty_fields`` are its fields, if no hit has any of them."""
+    words = query.split()
+    if stats and (strays := list(filter(_STATISTIC.fullmatch, words))):
+        together = shlex.quote(",".join([*stats, *strays]))
+        yield f"{strays[0]} was searched as text. Separate statistics with commas: {together}"
+    if empty_fields and words and _FIELD.fullmatch(words[-1]):
+        together = shlex.quote(",".join([*empty_fields, words[-1]]))
+        yield f"{words[-1]} was searched as text. If it is a field, write --count-by {together}"
+    for found in filter(None, map(_FRACTION.match, stats)):
+        yield (
+            f"Percentiles range from p0 to p100. For the quantile {found[1]}, "
+            f"write p{100 * float(found[1]):g}."
+        )
 
 
 def conclude(session: Session, arguments: Sequence[str]) -> None:

@@ -139,6 +139,8 @@ class Diagnosis:
         if need.kind == "number":
             others = _suggestion(need.name, self._numeric_names, "Fields with numbers")
             return f"has a number in the field {name}.{others}"
+        if need.name == "@pattern":
+            return f"has the field {name}. To count lines by pattern, use `millstream patterns`."
         return f"has the field {name}.{_suggestion(need.name, self._names, 'Their fields')}"
 
 

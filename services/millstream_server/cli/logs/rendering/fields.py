@@ -1,6 +1,7 @@
 """Shows a list of fields as a table, or as JSON objects."""
 
 from collections.abc import Iterator, Sequence
+from difflib import get_close_matches
 
 from millstream import FieldList, FieldSummary, FieldValue
 from millstream_server.cli.logs.rendering.terminal_text import (
@@ -18,6 +19,7 @@ from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
 
 _GAP = "  "
+_MEMBERS_MAX = 8
 _NAME_WIDTH_MAX = 32
 _VALUE_WIDTH_MIN = 12
 _VALUE_WIDTH_MAX = 48
@@ -37,7 +39,8 @@ def field_objects(found: FieldList) -> Iterator[dict[str, object]]:
             "lines": field.lines,
             "coverage": field.coverage,
             **_unless_zero(
-                distinctValues=field.distinct_values,
+                distinctValues=0 if field.count_error else field.distinct_values,
+                distinctValuesAtLeast=field.distinct_values if field.count_error else 0,
                 linesError=field.lines_error,
                 countError=field.count_error,
                 omittedFieldLines=found.omitted_field_lines,
@@ -47,12 +50,14 @@ def field_objects(found: FieldList) -> Iterator[dict[str, object]]:
 
 
 def overview(found: FieldList, width: int) -> Iterator[list[Fragment]]:
-    """Yield a row for each field, with as many values as fit."""
+    """Yield a row for each field, with as many values as fit. Fields that are the same in every
+    line come last."""
+    fields = sorted(found, key=lambda field: field.distinct_values == field.coverage == 1)
     has_values = any(field.values for field in found)
     titles = ["field", "type", "coverage", "values"][: 4 if has_values else 3]
     table = [
         [visible(field.query_name), ",".join(field.types), _coverage(field), _distinct(field)]
-        for field in found
+        for field in fields
     ]
     widths = [max(map(width_of, column)) for column in zip(titles, *table, strict=False)]
     widths[0] = min(widths[0], max(_NAME_WIDTH_MAX, width // 3))
@@ -65,7 +70,7 @@ def overview(found: FieldList, width: int) -> Iterator[list[Fragment]]:
         ]
 
     yield [Fragment("".join(cells(titles)) + "most frequent" * has_values, BOLD)]
-    for field, texts in zip(found, table, strict=True):
+    for field, texts in zip(fields, table, strict=True):
         row = list(map(Fragment, cells(texts), (CYAN, DIM, PLAIN, PLAIN)))
         yield [*row, *_values_within(field.values, width - total_width(row))]
 
@@ -93,11 +98,20 @@ def footnote(found: FieldList) -> str:
     """Return the totals, and the error of the counts that are not exact."""
     text = f"{counted(len(found), 'field')} in {counted(found.total_lines, 'line')}."
     if error := max(field.count_error for field in found):
-        text += f" Fields with ≥ have so many values that a count may be up to {error:,} too low."
+        text += (
+            " Fields with ≥ may have far more values, and the count of each value may be up to "
+            f"{error:,} too low. To estimate their number, use search --stats 'distinct(FIELD)'."
+        )
     return text
 
 
-def omissions(found: FieldList, names: Sequence[str]) -> Iterator[str]:
+def missing_names(found: FieldList, names: Sequence[str]) -> list[str]:
+    """Return the requested names that the matching lines lack, if any lines match."""
+    listed = {field.name for field in found}
+    return [name for name in names if found.total_lines and name not in listed]
+
+
+def omissions(found: FieldList, missing: Sequence[str], known: Sequence[str]) -> Iterator[str]:
     """Yield a warning for the fields that a reader would expect in the list."""
     if found.omitted_field_lines:
         yield (
@@ -105,10 +119,14 @@ def omissions(found: FieldList, names: Sequence[str]) -> Iterator[str]:
             "too long or unprintable; each is in at most "
             + counted(found.omitted_field_lines, "line")
         )
-    listed = {field.name for field in found}
-    for name in names if found.total_lines else ():
-        if name not in listed:
-            yield f"no matching line has the field {name}"
+    for name in missing:
+        if members := [other for other in known if other.startswith(f"{name}.")]:
+            examples = ",".join(members[:_MEMBERS_MAX])
+            yield f"{name} is an object; name its fields, such as {examples}"
+        else:
+            similar = " or ".join(get_close_matches(name, known))
+            advice = f"; did you mean {similar}?" if similar else ""
+            yield f"no matching line has the field {name}{advice}"
 
 
 def _values_within(values: Sequence[FieldValue], width: int) -> Iterator[Fragment]:

@@ -75,7 +75,7 @@ def pattern_rows(
         yield from wrapped(trend, [[Fragment("  "), Fragment(times)]], indent, width)
         line = pattern.example
         example = visible(f"[{line.service}] {line.text}" if line.service else line.text)
-        if not is_wide:
+        if not (is_wide or pattern.is_exception):  # An exception ends with its reason.
             example = clipped(example, max(_EXAMPLE_WIDTH_MIN, width - indent))
         yield from wrapped([label("example")], words([Fragment(example)]), indent, width)
         # The terminal wraps a long query, so that it can be copied in one piece.

@@ -151,7 +151,7 @@ class PatternListing:
         patterns = sorted(self._patterns, key=_order)
         errors = [index for index, pattern in enumerate(patterns) if pattern.is_error]
         errors.sort(key=lambda index: -patterns[index].tally.first_ms)
-        preferred = dict.fromkeys([*errors[: (limit + 1) // 2], *range(len(patterns))])
+        preferred = dict.fromkeys([*errors[: limit // 2], *range(len(patterns))])
         return [patterns[index] for index in sorted(islice(preferred, limit))]
 
     def _warnings(self, summary: pb.PatternSummary) -> Iterator[str]:
@@ -170,6 +170,8 @@ class PatternListing:
         new_ms = self._new_since_ms
         if new_ms is not None and self._lines and self._logged_ms[0] >= new_ms:
             yield "Every pattern is new, because the time range has no earlier lines."
+        if new_ms is not None and new_ms > max((self._now_ms, *self._logged_ms)):
+            yield "No pattern can be new, because new_since is in the future."
 
     def _message(self, pattern: _Pattern, trend: list[int]) -> pb.LogPattern:
         group, tally = pattern.group, pattern.tally

@@ -5,9 +5,9 @@ the first line of a sample matches the probe. Otherwise, the probe's own candida
 up to a limit. Only a probe whose candidates were all examined is reported as excluded.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field, Line
@@ -41,6 +41,8 @@ class Probes:
         self._offsets = range(request.start_offset, request.end_offset)
         self._times_ms = times_ms
         self._work_left = 0
+        # A line for each name that may be suggested in place of a missing field.
+        self._examples: dict[str, Line] = {}
         #: The probes that no line has matched yet.
         self.pending = {text: term for text in request.probes if (term := compiled(text)[0])}
 
@@ -61,6 +63,12 @@ class Probes:
                 if not self._request.probe_without_sample:
                     self._sample(source, results)
                 self._examine_candidates(source, results)
+                if self.pending and self._request.query and results.sampled_lines:
+                    self._work_left = _SAMPLE_WORK_MAX
+                    self._note_names(
+                        islice(self._lines(source, self._request.query), _SAMPLE_LINES)
+                    )
+            self._write_names(results)
         results.matched.extend(text for text in self._request.probes if text not in self.pending)
 
     def _begins_late(self, source: RecordSource) -> bool:
@@ -78,8 +86,14 @@ class Probes:
             self.try_on(line)
             if not self.pending:
                 return
-        examples = {name: line for line in sample for name in islice(line.names(), _NAMES_MAX)}
-        for name, line in islice(examples.items(), _NAMES_MAX):
+        self._note_names(sample)
+
+    def _note_names(self, lines: Iterable[Line]) -> None:
+        for line in lines:
+            self._examples |= dict.fromkeys(islice(line.names(), _NAMES_MAX), line)
+
+    def _write_names(self, results: pb.ProbeResults) -> None:
+        for name, line in islice(self._examples.items(), _NAMES_MAX):
             if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable():
                 results.fields.append(name)
                 if number_in(Field(name).first_text(line) or "") is not None:
@@ -89,9 +103,13 @@ class Probes:
         share = _CANDIDATES_WORK_MAX // max(1, len(self.pending))
         for text, term in list(self.pending.items()):
             self._work_left = share
-            if any(map(term.matches, self._lines(source, text))):
+            lines = self._lines(source, text)
+            first = list(islice(lines, 1))
+            if any(map(term.matches, chain(first, lines))):
                 del self.pending[text]
-            elif self._work_left > 0:
+                continue
+            self._note_names(first)  # A candidate may have the name in another letter case.
+            if self._work_left > 0:
                 results.excluded.append(text)
 
     def _selection(self, query: str) -> Selection:

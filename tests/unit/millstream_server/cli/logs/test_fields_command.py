@@ -32,7 +32,7 @@ def address():
                 line = {"lvl": "info" if n % 4 else "error", "status": 200 if n else 502, **rare}
                 producer.send("logs", json.dumps(line), partition=n % 2)
             ids = {"id": list(range(1500)), "carts": dict.fromkeys(range(1500), 1)}
-            producer.send("ids", json.dumps(ids))
+            producer.send("ids", json.dumps({"req": {"url": "/"}, **ids}))
         yield cluster.bootstrap_servers
 
 
@@ -58,10 +58,10 @@ def test_the_overview_has_as_many_values_as_fit(address):
     found = search_fields("logs", bootstrap_servers=address)
     assert [painted(row, False) for row in overview(found, 54)] == [
         "field   type    coverage  values  most frequent",
-        "@topic  string      100%       1  logs (200)",
         "level   string      100%       2  INFO (150)",
         "status  number      100%       2  200 (199)  502 (1)",
         r"note    string       <1%       1  a\x07b (1)",
+        "@topic  string      100%       1  logs (200)",
     ]
 
 
@@ -73,13 +73,19 @@ def test_named_fields_get_a_row_for_each_value_and_a_missing_one_is_reported(run
         "  199  >99%  status===200",
         "    1   <1%  status===502",
     )
-    assert "no matching line has the field stauts" in err
+    assert "no matching line has the field stauts; did you mean status?" in err
+
+
+def test_the_fields_within_a_named_object_are_suggested(run):
+    assert "req is an object; name its fields, such as req.url" in run("ids", "--field", "req")[2]
 
 
 def test_omitted_fields_and_inexact_counts_are_reported(run):
     _, out, err = run("ids")
     [ids] = (entry for entry in map(json.loads, out.splitlines()) if entry["field"] == "id")
     assert (ids["countError"], ids["omittedFieldLines"]) == (1, 1)
+    assert "distinctValues" not in ids
+    assert 0 < ids["distinctValuesAtLeast"] <= 1500
     assert "some fields are not listed" in err
     assert "up to 1 too low" in run("ids", "--format", "text")[2]
 

@@ -70,3 +70,16 @@ def test_the_blocking_and_the_asyncio_function_return_the_same_patterns(address)
     found = search_patterns("logs", **options)
     assert [pattern.change for pattern in found] == ["rising", None]
     assert found == asyncio.run(async_search_patterns("logs", **options))
+
+
+def test_a_limit_of_one_keeps_the_most_frequent_pattern(run):
+    assert json.loads(run("-n", "1")[1])["count"] == 80
+
+
+def test_a_period_in_the_future_is_not_reported_as_free_of_new_patterns(run, address):
+    future, seen = "2200-01-01T00:00:00Z", []
+    code, _, err = run("--new-since", future)
+    assert code == 2
+    assert "is in the future" in err
+    search_patterns("logs", new_since=future, on_progress=seen.append, bootstrap_servers=address)
+    assert "is in the future" in seen[-1].warnings[0]

@@ -102,3 +102,15 @@ def test_the_sdk_rejects_a_broker_that_ignores_statistics(address, monkeypatch):
     assert search_counts("web", allow_cut=True, bootstrap_servers=address)[0].count == 730
     with pytest.raises(UnsupportedError, match="cannot compute statistics"):
         search_counts("web", stats="sum(n)", bootstrap_servers=address)
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "hint"),
+    [
+        ("--stats p95(n) avg(n)", 1, "commas: 'p95(n),avg(n)'"),
+        ("--count-by zone b", 0, "write --count-by zone,b"),
+        ("--stats p0.95(n)", 0, "write p95."),
+    ],
+)
+def test_a_likely_mistake_in_the_options_gets_a_hint(run, words, code, hint):
+    assert hint in run(words, code)[1]

@@ -92,3 +92,19 @@ async def test_a_field_with_any_name_can_be_probed(name):
     result = await MemoryCluster(logs=[[{name: None}]]).search(count={"fields": [name]})
     assert [list(group.values) for group in result.counts] == [["null"]]
     assert not result.progress.warnings
+
+
+@pytest.mark.parametrize(
+    ("query", "name", "advice"),
+    [
+        ("service=web", "respnseTime", "Did you mean responseTime?"),
+        ("", "responsetime", "Did you mean responseTime?"),
+        ("", "@pattern", "use `millstream patterns`."),
+    ],
+)
+async def test_the_advice_for_a_missing_field_does_not_depend_on_the_first_lines(
+    query, name, advice
+):
+    lines = [*[LINE] * 101, {"service": "web", "responseTime": 1}, *[LINE] * 100]
+    (warning,) = await warnings_of(MemoryCluster(logs=[lines]), query, count={"fields": [name]})
+    assert warning.endswith(advice)
