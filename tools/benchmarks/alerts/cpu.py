@@ -1,14 +1,16 @@
-"""Measures the CPU time that one hundred rules add to a node, including all of its workers.
+"""Measures the CPU time that one hundred rules add to a broker and the workers that scan.
 
 The node receives 1,000 lines a second in batches of five, and seals them. Its topics already have
 more lines than a window holds, so the rules begin with the same load as after a failover.
+The sealing worker does not depend on the rules, and merges files in bursts, so it is shown apart.
 """
 
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import cycle, islice
+from pathlib import Path
 from threading import Event
 
 import grpc
@@ -20,7 +22,7 @@ from millstream.v1.search_service_pb2 import SearchCounting, SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from tests.cluster import scraping
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.process_status import children, rss_megabytes
+from tests.cluster.process_status import children, cpu_seconds, rss_megabytes
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.waiting import wait_until
 from tools.benchmarks.alerts.rules import FIRING_QUERY, WINDOW_MS, hundred_rules
@@ -66,20 +68,21 @@ def _measure_rules(
     channel: grpc.Channel,
     rules: Sequence[pb.AlertRule],
 ) -> float:
-    without, before_mb = _processors(node), _megabytes(node)
+    (without, _), before_mb = _processors(node), _megabytes(node)
     report.add("processors without rules", without, column=column)
-    begin_s, begin_cpu_s = time.monotonic(), cpu_seconds_with_workers(node.pid)
+    begin_s, begin_cpu_s = time.monotonic(), _cpu_s(node)
     AlertServiceStub(channel).ApplyAlerts(pb.ApplyAlertsRequest(rules=rules), timeout=_TIMEOUT_S)
     [name] = [rule.name for rule in rules if rule.query == FIRING_QUERY]
     wait_until(lambda: _statuses(channel)[name].firing, "an alert", 0.25, _TIMEOUT_S)
     report.add("until a rule that is due fires, s", time.monotonic() - begin_s, column=column)
     _statuses_from_now(channel)
-    took_s, cpu_s = time.monotonic() - begin_s, cpu_seconds_with_workers(node.pid) - begin_cpu_s
+    took_s, cpu_s = time.monotonic() - begin_s, _cpu_s(node) - begin_cpu_s
     report.add("until all rules are up to date, s", took_s, column=column)
     report.add("CPU time of the rules until then, s", cpu_s - without * took_s, column=column)
-    total = _processors(node)
+    total, with_sealing = _processors(node)
     report.add("processors with 100 rules", total, column=column)
     report.add("processors for the rules", total - without, column=column)
+    report.add("processors with 100 rules and the sealing worker", with_sealing, column=column)
     report.add("added memory, MB", _megabytes(node) - before_mb, column=column)
     return total - without
 
@@ -121,10 +124,22 @@ def _backlog_bytes(node: EmbeddedNode) -> float:
     return sum(scraping.values(node.admin_port, "millstream_seal_backlog_bytes"))
 
 
-def _processors(node: EmbeddedNode) -> float:
-    begin_s, begin_cpu_s = time.monotonic(), cpu_seconds_with_workers(node.pid)
+def _processors(node: EmbeddedNode) -> tuple[float, float]:
+    """Return the processors that a node uses without its sealing worker, and with it."""
+    begin_s, own_s, all_s = time.monotonic(), _cpu_s(node), cpu_seconds_with_workers(node.pid)
     time.sleep(_SECONDS)
-    return (cpu_seconds_with_workers(node.pid) - begin_cpu_s) / (time.monotonic() - begin_s)
+    took_s = time.monotonic() - begin_s
+    return (_cpu_s(node) - own_s) / took_s, (cpu_seconds_with_workers(node.pid) - all_s) / took_s
+
+
+def _cpu_s(node: EmbeddedNode) -> float:
+    """Return the CPU time of the broker and of the workers that scan, which outlive a run."""
+    total_s = cpu_seconds(node.pid)
+    for pid in children(node.pid):
+        with suppress(OSError):  # The sealing worker has exited.
+            if "logs.queries.worker" in Path(f"/proc/{pid}/cmdline").read_text():
+                total_s += cpu_seconds(pid)
+    return total_s
 
 
 def _megabytes(node: EmbeddedNode) -> float:

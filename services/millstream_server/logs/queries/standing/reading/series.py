@@ -60,6 +60,12 @@ class Series:
         """Like ``window``, with the length ``lookback_ms``."""
         return self._between(self.grid.lookback_start_ms(end_ms), end_ms)
 
+    def is_loading(self, end_ms: int) -> bool:
+        """True if a window waits for stored lines. This is much cheaper than ``window``."""
+        start_ms = self.grid.window_start_ms(end_ms)
+        gaps = self.problems if self.reader is None else self.reader.coverage.gaps(start_ms, end_ms)
+        return any(gap.kind == "loading" for gap in gaps)
+
     def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
         """Return the newest few lines of a group, the newest first."""
         if (reader := self.reader) is None:

@@ -46,6 +46,7 @@ async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, m
     now_ms = await leaders.tick(waits_for=["rule"])
     assert outcome(short.window(now_ms)) == (8,)
     assert outcome(short.lookback(now_ms)) == outcome(long.window(now_ms)) == (8, "loading")
+    assert (short.is_loading(now_ms), long.is_loading(now_ms)) == (False, True)
     log.append(now_ms, "new")
     assert outcome(short.window(await leaders.tick(waits_for=["rule"]))) == (9,)
     leaders.holds = lambda request: False
