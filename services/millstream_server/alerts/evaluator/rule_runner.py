@@ -99,7 +99,9 @@ class RuleRunner:
         while self._is_loading() and now_ms <= self._context.clock.wall_ms() < last_ms:
             self._prefer_if_due(series, now_ms)
             await asyncio.sleep(_RELOOK_MS / 1000)
-            await self._decide(series, now_ms)
+            step_ms = self.machine.step_ms
+            if not series.is_loading((self.machine.state.evaluated_ms // step_ms + 1) * step_ms):
+                await self._decide(series, now_ms)
 
     def _prefer_if_due(self, series: Series, now_ms: int) -> None:
         """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
