@@ -204,6 +204,7 @@ def test_a_table_shows_a_statistic_by_a_field_and_leads_to_the_lines(page):
     assert [row["max(duration_ms)"] for row in run_copied_command(page)] == [1295, 10, None]
     with page.expect_download() as saved:
         button(page, "Download as CSV").click()
+    assert saved.value.suggested_filename == "millstream-chart.csv"
     table = csv.reader(saved.value.path().read_text("utf-8-sig").splitlines())
     assert next(table) == ["path", "count", "max(duration_ms)"]
     assert list(table) == [["/pay", "60", "1295"], ["/cart", "240", "10"], ["", "3", ""]]
@@ -231,6 +232,73 @@ def test_a_chart_says_that_it_is_cut_approximate_or_invalid(page):
     expect(page.get_by_role("status").filter(has_text="duraton")).to_be_visible()
     open_web(page, tab="chart", stat="p200(duration_ms)")
     expect(page.get_by_role("alert")).to_contain_text(re.compile("p200", re.IGNORECASE))
+
+
+def expect_partial_download(page, tab, omission):
+    with page.expect_download() as saved:
+        button(page, "Download as CSV").click()
+    assert saved.value.suggested_filename == f"millstream-{tab}-partial.csv"
+    expect(page.locator(".toast")).to_contain_text(omission)
+
+
+def test_the_download_of_a_cut_chart_says_so(page):
+    open_web(page, tab="chart", by="path", top="2")
+    expect_partial_download(page, "chart", "top 2 of 3")
+
+
+def test_the_download_of_an_incomplete_pattern_list_says_so(page):
+    response = pb.ListPatternsResponse(
+        progress={"failures": [{"topic": "web", "message": "it has no leader"}]},
+        summary={"omitted_patterns": 2, "ungrouped_lines": 5},
+    )
+    page.route(f"{CALLS}ListPatterns", lambda route: respond(route, response))
+    open_web(page, tab="patterns")
+    omission = "2 patterns. 5 lines could not be grouped. 1 partition could not be searched."
+    expect_partial_download(page, "patterns", omission)
+
+
+@pytest.mark.parametrize("form", ["patterns", "table", "graph"])
+def test_a_row_leads_to_exactly_its_lines_while_a_relative_range_moves(page, cluster, form):
+    tab, table = ("patterns", "patterns") if form == "patterns" else ("chart", "groups")
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        for _ in range(REQUESTS):
+            producer.send(form, "Served")
+        producer.flush()
+        visit(page, "logs", topics=form, tab=tab, by="message", order="oldest", **{"as": form})
+        expect(rows(page, table)).to_contain_text([str(REQUESTS)])
+        producer.send(form, "Served")
+    rows(page, table).click()
+    expect_hits(page, REQUESTS)
+    page.go_back()
+    expect(field(page, "Time range")).to_have_value("1h")
+
+
+def test_refreshing_the_sidebar_includes_the_lines_since_the_search(page, cluster):
+    fields = pb.ListFieldsResponse(progress={}, list={"total_lines": 1})
+    page.route(f"{CALLS}ListFields", lambda route: respond(route, fields), times=1)
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        producer.send("growing", "first")
+        producer.send("growing", "second")
+        producer.flush()
+        visit(page, "logs", topics="growing")
+        expect(button(page, "Refresh")).to_be_visible()
+        producer.send("growing", "third")
+    button(page, "Refresh").click()
+    expect(sidebar(page)).to_contain_text("3 lines")
+
+
+def test_graphs_of_all_time_include_old_lines_that_were_imported_later(page, cluster):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_topics([NewTopic("imported", 1)])
+    old_ms = int((time.time() - 100 * 3600) * 1000)
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        for _ in range(REQUESTS):
+            producer.send("imported", "new")
+        producer.send("imported", "old", timestamp_ms=old_ms)
+    visit(page, "logs", topics="imported", since="all")
+    expect(page.get_by_text("1 h per bar")).to_be_visible()
+    link(page, "Chart").click()
+    expect(heading(page, "Lines per 2 h")).to_be_visible()
 
 
 def test_failed_and_incomplete_scans_are_reported_and_can_be_repeated(page):

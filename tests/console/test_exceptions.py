@@ -5,6 +5,7 @@ import json
 import re
 import subprocess
 import sys
+import traceback
 
 import pytest
 from playwright.sync_api import expect
@@ -12,6 +13,7 @@ from playwright.sync_api import expect
 from millstream import Producer
 from millstream.testing import Cluster
 from tests.console.pages import (
+    PHONE,
     button,
     definition,
     field,
@@ -84,6 +86,22 @@ def test_a_row_shows_the_exception_and_its_details_begin_with_the_cause(page, to
             "which led to ValueError: no <b>price</b> in checkout (shop.py)",
         ]
     )
+
+
+def test_on_a_phone_a_row_does_not_clip_the_exception(page):
+    page.set_viewport_size(PHONE)
+    visit(page, "logs", topics="printed", q="ASGI")
+    expect(messages(page).locator(".thrown").last).to_be_in_viewport(ratio=0.99)
+
+
+def test_a_row_shows_the_error_within_an_exception_group(page, cluster):
+    with pytest.raises(ExceptionGroup) as raised:
+        raise ExceptionGroup("unhandled errors", [KeyError("CHF")])
+    line = {"message": "Failed", "exception": "".join(traceback.format_exception(raised.value))}
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        producer.send("grouped", json.dumps(line))
+    visit(page, "logs", topics="grouped")
+    expect(messages(page)).to_have_text(["Failed KeyError: 'CHF'"])
 
 
 def test_attributes_are_shown_and_filtered_without_their_prefix(page):

@@ -3,7 +3,7 @@ import { FieldListSchema } from "@millstream/v1/search_fields_pb";
 import { expect, test } from "vitest";
 import { command } from "../src/logs/model/command";
 import { completeQuery, completeTopics } from "../src/logs/model/completion";
-import { narrowed, selects, shownValue, termFor } from "../src/logs/model/query";
+import { narrowed, shownValue, termFor } from "../src/logs/model/query";
 
 test.each([
   [{ name: "service", value: "shop" }, true, "service=shop"],
@@ -22,14 +22,6 @@ test.each([
   ['(a OR b) "c OR d"', '(a OR b) "c OR d" x=1'],
 ])("a filter applies to the whole query %j", (query, expected) => {
   expect(narrowed(query, "x=1")).toBe(expected);
-});
-
-test("a pattern selects topics as on the broker", () => {
-  expect(["logs.a", "logsxa", "logs."].map((topic) => selects("logs.[a-c]*", topic))).toEqual([
-    true,
-    false,
-    false,
-  ]);
 });
 
 test.each([

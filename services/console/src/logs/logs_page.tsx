@@ -22,7 +22,7 @@ export function LogsPage() {
   const spec = specOf(params);
   const view = viewOf(params);
   const isLive = params.has("live") && !spec.until && view.tab === "lines" && !view.oldestFirst;
-  const search = useSearch(spec, isLive, view.oldestFirst);
+  const search = useSearch(spec, isLive, view.oldestFirst && view.tab === "lines");
   const { hits } = search;
   useTitle(spec.query || "Logs");
 

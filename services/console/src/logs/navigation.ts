@@ -17,7 +17,7 @@ export function changeSearch(changes: Params): void {
 }
 
 /** Returns the address of the lines that match both a query and a condition from the broker. */
-export function linesHref(query: string, condition: string, period: Params = {}): string {
+export function linesHref(query: string, condition: string, period: Params): string {
   return searchHref({ tab: "", q: condition ? narrowed(query, condition) : query, ...period });
 }
 

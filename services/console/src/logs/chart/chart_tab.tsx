@@ -7,6 +7,7 @@ import { sentence } from "../../api/failure";
 import { escaped } from "../../text/escapes";
 import { decimal } from "../../text/numbers";
 import { Empty } from "../../ui/states";
+import { rangeParams } from "../model/spec";
 import type { View } from "../model/view";
 import { ScanNotices, Unfinished } from "../results/scan_states";
 import type { RunningSearch } from "../search/use_search";
@@ -54,7 +55,12 @@ function Result({ scan, search, query, view }: Props) {
     <>
       {remarks.length > 0 && <p role="note">{remarks.join(" ")}</p>}
       {view.asTable ? (
-        <GroupTable groups={groups} query={query} view={view} />
+        <GroupTable
+          groups={groups}
+          range={rangeParams(search.pinned())}
+          query={query}
+          view={view}
+        />
       ) : (
         <GroupGraph groups={groups} axis={axis} search={search} query={query} view={view} />
       )}

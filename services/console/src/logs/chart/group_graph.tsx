@@ -10,7 +10,7 @@ import { PHONE_WIDTH, useIsNarrow } from "../../ui/screen";
 import { Notice } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import type { Axis } from "../model/buckets";
-import { periodParams, zoomParams } from "../model/spec";
+import { periodParams, rangeParams, zoomParams } from "../model/spec";
 import type { View } from "../model/view";
 import { changeSearch, linesHref } from "../navigation";
 import { exclusionColumn } from "../results/exclusion";
@@ -32,12 +32,16 @@ export function GroupGraph({ groups, axis, search, query, view: { groupBy, stati
   // biome-ignore lint/correctness/useExhaustiveDependencies: other fields yield other groups.
   const { timesMs, series, distantLines } = useMemo(() => graphOf(groups, axis, groupBy), [groups]);
   const height = useIsNarrow(PHONE_WIDTH) ? PHONE_HEIGHT : HEIGHT;
+  const pinned = search.pinned();
   const title = `${escaped(statistic) || "Lines"} per ${duration(axis.intervalMs)}`;
 
   /** The first and the last bucket may reach beyond the searched time. */
   function showLines(startMs: number, condition = "") {
-    const { fromMs = -Infinity, toMs } = search.period;
-    const endMs = Math.min(startMs + axis.intervalMs, search.pinned().until ? toMs : Infinity);
+    const { fromMs = -Infinity } = search.period;
+    const endMs = Math.min(
+      startMs + axis.intervalMs,
+      pinned.until ? Date.parse(pinned.until) : Infinity,
+    );
     navigate(linesHref(query, condition, periodParams(Math.max(startMs, fromMs), endMs)));
   }
 
@@ -53,7 +57,7 @@ export function GroupGraph({ groups, axis, search, query, view: { groupBy, stati
       title: escaped(groupBy.join(" · ")) || "Group",
       sortKey: ({ name }) => name,
       cell: ({ name, color, condition }) => (
-        <a href={linesHref(query, condition)}>
+        <a href={linesHref(query, condition, rangeParams(pinned))}>
           <Swatch color={color} />
           <code>{name}</code>
         </a>

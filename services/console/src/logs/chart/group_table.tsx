@@ -1,6 +1,7 @@
 /** The figure of each group over the whole time range. */
 
 import type { SearchCount } from "@millstream/v1/search_service_pb";
+import type { Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { count, decimal, percent } from "../../text/numbers";
 import { Meter } from "../../ui/layout";
@@ -13,6 +14,8 @@ import { figureOf, valueName } from "./series";
 interface Props {
   groups: readonly SearchCount[];
   query: string;
+  /** The time range in which the groups were counted. */
+  range: Params;
   view: View;
 }
 
@@ -21,7 +24,7 @@ function statisticCell({ statistics: [statistic] }: SearchCount): string {
   return `${statistic?.relativeError ? "≈ " : ""}${decimal(statistic?.value)}`;
 }
 
-export function GroupTable({ groups, query, view: { groupBy, statistic } }: Props) {
+export function GroupTable({ groups, query, range, view: { groupBy, statistic } }: Props) {
   const size = (group: SearchCount) => Math.abs(figureOf(group) ?? 0);
   const largest = Math.max(...groups.map(size));
   const columns: Column<SearchCount>[] = (groupBy.length ? groupBy : ["Group"]).map(
@@ -30,7 +33,7 @@ export function GroupTable({ groups, query, view: { groupBy, statistic } }: Prop
       sortKey: ({ values }) => values[index],
       cell({ values, condition }) {
         const text = <code>{valueName(values[index] ?? "All lines")}</code>;
-        return index ? text : <a href={linesHref(query, condition)}>{text}</a>;
+        return index ? text : <a href={linesHref(query, condition, range)}>{text}</a>;
       },
     }),
   );

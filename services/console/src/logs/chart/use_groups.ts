@@ -15,7 +15,7 @@ export function useGroups(search: RunningSearch, view: View, wanted: boolean) {
   return useScan(search.id, [statistic, groupBy, top, asTable], wanted, async function* (options) {
     const spec = search.pinned();
     const { fromMs, toMs } = search.period;
-    const oldestMs = fromMs ?? (await findOldest(spec.topics)) ?? toMs - HOUR_MS;
+    const oldestMs = fromMs ?? (await findOldest(spec.topics, options.signal)) ?? toMs - HOUR_MS;
     const axis = axisOf(Math.min(oldestMs, toMs - 1), toMs, BUCKETS_MAX);
     const count = {
       fields: groupBy,

@@ -95,7 +95,7 @@ export function FieldList({ scan, search, view, onLeave }: Props) {
             </button>
           )}
           {isOutdated && !scan.list.provisional && (
-            <button type="button" onClick={scan.repeat}>
+            <button type="button" onClick={hits.activity === "live" ? scan.repeat : search.repeat}>
               Refresh
             </button>
           )}

@@ -72,17 +72,3 @@ export function narrowed(query: string, term: string): string {
 export function topicList(text: string): string[] {
   return text.split(/[\s,]+/).filter(Boolean);
 }
-
-/** True if the topic is the one that `entry` names, or matches its glob pattern. */
-export function selects(entry: string, topic: string): boolean {
-  const pattern = entry
-    .replace(/[.+^${}()|\\]/g, "\\$&")
-    .replace(/\*+/g, ".*")
-    .replaceAll("?", ".")
-    .replaceAll("[!", "[^");
-  try {
-    return new RegExp(`^${pattern}$`).test(topic);
-  } catch {
-    return false; // The broker explains what is wrong with the pattern.
-  }
-}

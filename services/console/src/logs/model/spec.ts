@@ -32,6 +32,11 @@ export function periodParams(fromMs: number, toMs: number): Params {
   return { since: iso(Math.floor(fromMs)), until: iso(Math.ceil(toMs)), live: "" };
 }
 
+/** Returns the URL parameters for the time range of a search. */
+export function rangeParams({ since, until }: Spec): Params {
+  return { since: since || ALL_TIME, until, live: "" };
+}
+
 /** As `periodParams`, but a longer period is widened to whole seconds. */
 export function zoomParams(fromMs: number, toMs: number): Params {
   const stepMs = toMs - fromMs > 10_000 ? 1_000 : 1;

@@ -5,6 +5,7 @@ import {
   PatternChange,
   type PatternSummary,
 } from "@millstream/v1/search_patterns_pb";
+import type { Params } from "../../route";
 import { escaped } from "../../text/escapes";
 import { compact, count, counted, duration, percent } from "../../text/numbers";
 import { clock, dateTime, day } from "../../text/times";
@@ -12,7 +13,7 @@ import { Choice } from "../../ui/fields";
 import { Badge } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 import { classOf } from "../model/levels";
-import { ageMs } from "../model/spec";
+import { ageMs, rangeParams } from "../model/spec";
 import type { View } from "../model/view";
 import { changeSearch, searchHref } from "../navigation";
 import { exclusionColumn } from "../results/exclusion";
@@ -27,7 +28,7 @@ function shortTime(ms: bigint): string {
   return day(ms) === day(Date.now()) ? clock(ms) : dateTime(ms);
 }
 
-function Description({ pattern }: { pattern: LogPattern }) {
+function Description({ pattern, range }: { pattern: LogPattern; range: Params }) {
   const { template, level, change, example } = pattern;
   const pieces = escaped(template || "(no message)").split(/(<\*>)/);
   return (
@@ -39,7 +40,10 @@ function Description({ pattern }: { pattern: LogPattern }) {
         {change === PatternChange.RISING && (
           <Badge tone="warning">rising ×{compact(Math.round(pattern.rise))}</Badge>
         )}
-        <a href={searchHref({ tab: "", q: pattern.query })} title={escaped(example?.text ?? "")}>
+        <a
+          href={searchHref({ tab: "", q: pattern.query, ...range })}
+          title={escaped(example?.text ?? "")}
+        >
           {/* biome-ignore lint/suspicious/noArrayIndexKey: the pieces have no other identity. */}
           {pieces.map((piece, index) => (index % 2 ? <var key={index}>{piece}</var> : piece))}
         </a>
@@ -52,12 +56,12 @@ function Description({ pattern }: { pattern: LogPattern }) {
   );
 }
 
-function columnsFor(summary: PatternSummary): Column<LogPattern>[] {
+function columnsFor(summary: PatternSummary, range: Params): Column<LogPattern>[] {
   return [
     {
       title: "Pattern",
       sortKey: ({ template }) => template,
-      cell: (pattern) => <Description pattern={pattern} />,
+      cell: (pattern) => <Description range={range} pattern={pattern} />,
     },
     { title: "Trend", cell: (pattern) => <Trend pattern={pattern} summary={summary} /> },
     {
@@ -142,7 +146,7 @@ export function PatternsTab({ scan, search, view }: Props) {
         {summary ? (
           <Table
             name="patterns"
-            columns={columnsFor(summary)}
+            columns={columnsFor(summary, rangeParams(search.pinned()))}
             rows={view.onlyNew ? changed : [...changed, ...others]}
             rowKey={({ query }) => query}
             empty={

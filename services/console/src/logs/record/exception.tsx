@@ -12,7 +12,9 @@ function titleOf({ type, message }: Thrown): string {
 /** Follows the message of a row, and omits an exception that the message already shows. */
 export function ExceptionInRow({ line, lengthMax }: { line: Line; lengthMax: number }) {
   const { exception, cause, headline, matches } = line;
-  return [exception, cause].map((thrown, isCause) => {
+  // A group's own message, such as "unhandled errors in a TaskGroup", would displace the error.
+  const chain = cause && exception?.type.endsWith("ExceptionGroup") ? [cause] : [exception, cause];
+  return chain.map((thrown, isCause) => {
     if (!thrown || headline.includes(titleOf(thrown))) return null;
     const text = oneLine(titleOf(thrown), lengthMax);
     return (

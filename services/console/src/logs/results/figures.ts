@@ -1,14 +1,37 @@
 /** The results of the tabs Patterns and Chart as rows for a spreadsheet, beginning with the titles. */
 
-import { PatternChange } from "@millstream/v1/search_patterns_pb";
+import { PatternChange, type PatternSummary } from "@millstream/v1/search_patterns_pb";
+import type { SearchProgress } from "@millstream/v1/search_service_pb";
+import { sentence } from "../../api/failure";
+import { counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import type { GroupScan } from "../chart/use_groups";
 import type { View } from "../model/view";
 import type { PatternScan } from "../patterns/use_patterns";
 
-export type Figures = (string | number | bigint | undefined)[][];
+export interface Figures {
+  rows: (string | number | bigint | undefined)[][];
+  /** Sentences about the data that the rows lack. Empty if they are complete. */
+  omission: string;
+}
 
-export function patternFigures({ responses = [] }: PatternScan, { onlyNew }: View): Figures {
+function omissionOf(progress?: SearchProgress, summary?: PatternSummary): string {
+  const gaps = new Set(progress?.failures.map((gap) => `${gap.topic}:${gap.partition}`)).size;
+  return [
+    progress?.cut && sentence(progress.cut.message),
+    summary?.omittedPatterns && `It omits ${counted(summary.omittedPatterns, "pattern")}.`,
+    summary?.ungroupedLines &&
+      `${counted(Number(summary.ungroupedLines), "line")} could not be grouped.`,
+    gaps && `${counted(gaps, "partition")} could not be searched.`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+export function patternFigures(
+  { responses = [], progress }: PatternScan,
+  { onlyNew }: View,
+): Figures {
   const rows = responses
     .flatMap(({ patterns }) => patterns)
     .filter(({ change }) => change || !onlyNew)
@@ -16,10 +39,11 @@ export function patternFigures({ responses = [] }: PatternScan, { onlyNew }: Vie
       ...[template, level, count, change ? PatternChange[change]?.toLowerCase() : ""],
       ...[iso(Number(firstMs)), iso(Number(lastMs)), example?.text, query],
     ]);
-  return [["pattern", "level", "count", "change", "first", "last", "example", "query"], ...rows];
+  const titles = ["pattern", "level", "count", "change", "first", "last", "example", "query"];
+  return { rows: [titles, ...rows], omission: omissionOf(progress, responses.at(-1)?.summary) };
 }
 
-export function groupFigures({ responses = [] }: GroupScan, view: View): Figures {
+export function groupFigures({ responses = [], progress }: GroupScan, view: View): Figures {
   const { asTable, groupBy, statistic } = view;
   const rows = responses
     .flatMap(({ counts }) => counts)
@@ -30,5 +54,5 @@ export function groupFigures({ responses = [] }: GroupScan, view: View): Figures
       ...statistics.map(({ largeInteger, value }) => (largeInteger ? BigInt(largeInteger) : value)),
     ]);
   const titles = [...(asTable ? [] : ["time"]), ...groupBy, "count", statistic];
-  return [titles.filter(Boolean), ...rows];
+  return { rows: [titles.filter(Boolean), ...rows], omission: omissionOf(progress) };
 }

@@ -14,8 +14,10 @@ import { useState } from "react";
 import { RuleDialog } from "../../alerts/rule/rule_dialog";
 import { absolute, hrefWith, navigate } from "../../route";
 import { csvFile } from "../../text/csv";
+import { escaped } from "../../text/escapes";
 import { Button } from "../../ui/button";
 import { copy, saveFile } from "../../ui/export";
+import { toast } from "../../ui/toasts";
 import { periodParams, type Spec } from "../model/spec";
 import { TABS, type View } from "../model/view";
 import { changeSearch } from "../navigation";
@@ -34,6 +36,12 @@ interface Props {
   figures?: () => Figures;
   showsFields: boolean;
   onToggleFields: () => void;
+}
+
+/** The name marks a partial file, because a remark among the rows would be read as data. */
+function download(tab: string, { rows, omission }: Figures): void {
+  saveFile(`millstream-${tab}${omission && "-partial"}.csv`, [csvFile(rows)]);
+  if (omission) toast(`The file is partial. ${escaped(omission)}`);
 }
 
 export function Toolbar({ spec, view, isLive, search, command, figures, ...props }: Props) {
@@ -129,7 +137,7 @@ export function Toolbar({ spec, view, isLive, search, command, figures, ...props
             icon={Download}
             label="Download as CSV"
             disabled={!figures}
-            onClick={() => figures && saveFile(`millstream-${view.tab}.csv`, [csvFile(figures())])}
+            onClick={() => figures && download(view.tab, figures())}
           />
         )}
       </div>

@@ -20,7 +20,7 @@ export interface CounterState {
 }
 
 /** Returns the timestamp of the oldest record in these topics, if it can be found. */
-export type FindOldest = (topics: string[]) => Promise<number | undefined>;
+export type FindOldest = (topics: string[], signal: AbortSignal) => Promise<number | undefined>;
 
 const EMPTY_PERIOD_MS = 3_600_000;
 
@@ -85,7 +85,8 @@ export class Counter {
     this.#update({ activity: "counting" });
     const { signal } = this.#running;
     try {
-      const oldestMs = fromMs ?? (await this.#findOldest(this.#spec.topics)) ?? oldestLoadedMs;
+      const oldestMs =
+        fromMs ?? (await this.#findOldest(this.#spec.topics, signal)) ?? oldestLoadedMs;
       const buckets = new Buckets(Math.min(oldestMs, oldestLoadedMs, toMs - 1), toMs);
       this.#buckets = buckets;
       this.#countedUntilMs = toMs;
@@ -120,7 +121,7 @@ export class Counter {
       }
       this.#update({ activity: "idle", picture: buckets.picture() });
     } catch (error) {
-      this.#update({ activity: "stopped", failure: failureOf(error) });
+      if (!signal.aborted) this.#update({ activity: "stopped", failure: failureOf(error) });
     }
   }
 

@@ -2,9 +2,7 @@
 
 import { broker, search } from "../../api/clients";
 import { checkResults } from "../../api/failure";
-import { allTopics, queryClient } from "../../api/queries";
 import type { Line, Place } from "../model/line";
-import { LOG_TOPICS, selects } from "../model/query";
 import { linesOf } from "./responses";
 
 export interface Surroundings {
@@ -49,22 +47,13 @@ export async function readAround(
   return { lines, hasEarlier: start > first, hasLater: stop < end };
 }
 
-export async function findOldest(entries: string[]): Promise<number | undefined> {
-  const { topics } = await queryClient.fetchQuery(allTopics);
-  // Only the broker knows the log topics. The oldest record of any topic is early enough.
-  const isSelected = ({ name, internal }: (typeof topics)[number]) =>
-    entries.some((entry) =>
-      internal ? entry === name : entry === LOG_TOPICS || selects(entry, name),
-    );
-  const position = { kind: { case: "timestampMs", value: 0n } as const };
-  const queries = topics
-    .filter((topic) => topic.recordCount && isSelected(topic))
-    .flatMap(({ name, partitionCount }) =>
-      [...Array(partitionCount).keys()].map((partition) => ({ topic: name, partition, position })),
-    );
-  const { answers } = await broker.listOffsets({ queries });
-  const times = answers.flatMap(({ timestampMs }) =>
-    timestampMs === undefined ? [] : Number(timestampMs),
-  );
-  return times.length ? times.reduce((a, b) => Math.min(a, b)) : undefined;
+/** This takes a search, because after an import a partition's first record is not its oldest. */
+export async function findOldest(
+  topics: string[],
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  let oldestMs: number | undefined;
+  for await (const response of search({ topics, limit: 1n }, { signal }))
+    oldestMs ??= linesOf(response)[0]?.timestampMs;
+  return oldestMs;
 }

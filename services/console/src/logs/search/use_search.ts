@@ -47,11 +47,13 @@ export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) 
   /** Returns the search with a fixed time range, so that later scans describe the same lines. The
    * end stays open if there may be hits after it, as in a tail or from a wrong clock. */
   function pinned(): Spec {
-    const endMs = brokerNowMs(spec, hits.progress) ?? -Infinity;
-    const newest = oldestFirst ? !hits.hasMore && hits.lines.at(-1) : hits.lines[0];
-    const hasEnd = spec.until || (newest && newest.timestampMs < endMs);
     const since = period.fromMs === undefined ? "" : iso(period.fromMs);
-    return { ...spec, since, until: hasEnd ? iso(period.toMs) : "" };
+    if (spec.until) return { ...spec, since, until: iso(period.toMs) };
+    const nowMs = brokerNowMs(spec, hits.progress);
+    if (nowMs === undefined || isLive || hits.skipped || (oldestFirst && hits.hasMore))
+      return { ...spec, since };
+    const endMs = hits.lines.reduce((ms, line) => Math.max(ms, line.timestampMs + 1), nowMs);
+    return { ...spec, since, until: iso(endMs) };
   }
 
   return {
