@@ -98,7 +98,7 @@ class World:
         self.ledger.follow(filter(None, [self.rule]), self.now_ms)
         for machine in self.ledger.machines.values():
             machine.resume(self.now_ms, self.up_since_ms)
-            machine.check_topics(self.readable, self.existing, self.now_ms)
+            machine.check_topics(self.readable, self.existing)
             machine.note_rejection(self.rejection, self.now_ms)
             for _ in machine.advance(self, self.now_ms):
                 if machine.events:

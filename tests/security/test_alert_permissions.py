@@ -101,6 +101,22 @@ def test_a_rule_is_visible_only_with_all_its_topics_and_changed_only_by_its_owne
                 call("wide")
 
 
+def test_a_reader_of_all_existing_log_topics_sees_definitions_but_no_results(user, root):
+    root.create_alert(rule("default", "@logs"))
+    root.create_alert(rule("mixed", ["@logs", "payments*"]))
+    root.save_search(search := SavedSearch("default", "@logs"))
+    wait_until(lambda: root.list_alert_history("default"))
+    teammate, outsider = user("teammate", ALL_LOGS), user("outsider", OPEN)
+    assert search in teammate.list_saved_searches()
+    assert search not in outsider.list_saved_searches()
+    assert not teammate.describe_alert("default").firing
+    assert not teammate.list_alert_history("default")
+    for reader, name in ((outsider, "default"), (teammate, "mixed")):
+        with pytest.raises(UnknownResourceError):
+            reader.describe_alert(name)
+    root.delete_saved_search("default")
+
+
 @pytest.mark.parametrize("name", ["narrowed", "reused"])
 def test_the_results_of_a_rules_earlier_topics_stay_hidden(user, root, name):
     reader = user(name, OPEN)

@@ -8,6 +8,7 @@ from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.security import principals, records
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
+from millstream_server.alerts.decisions import announcer, condition
 from millstream_server.alerts.serving import limits as catalog
 from millstream_server.alerts.serving import validation
 from millstream_server.broker.replicas.config import BrokerConfig
@@ -94,6 +95,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Rules, destinations and saved searches | {catalog.ITEMS_MAX:,} of each, and {_size(catalog.CATALOG_BYTES_MAX)} in total; 1/{catalog.USER_SHARES} of that for a user who is no administrator |
 | A rule or a saved search | {_size(catalog.ITEM_BYTES_MAX)} |
 | A rule's window and baseline | {validation._WINDOW_DAYS_MAX} and {validation._BASELINE_DAYS_MAX} days |
+| A rule's groups | {condition.GROUPS_MAX:,}; {announcer.ANNOUNCED_MAX} notify separately in {announcer.ANNOUNCING_MS // 60_000} minutes, and the others in summaries |
 | A rule's destinations and labels | {validation._DESTINATIONS_MAX} and {validation._LABELS_MAX} |
 
 ## The cluster

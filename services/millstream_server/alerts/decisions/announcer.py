@@ -4,13 +4,17 @@ import hashlib
 from collections.abc import Collection, Iterator
 from copy import copy
 
+from msgspec.structs import replace
+
 from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Alert, Event, RuleState, Status
-from millstream_server.alerts.decisions.wording import overflow_message, summary
+from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
 
 #: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.
 ANNOUNCED_MAX = 20
 ANNOUNCING_MS = 300_000
+#: Further groups are reported at most this often.
+SUMMARY_MS = 60_000
 CHANGED = "The rule was changed"
 
 
@@ -35,8 +39,11 @@ class Announcer:
 
     def fire(self, alerts: Collection[Alert], now_ms: int) -> None:
         """Report new alerts, the worst first."""
+        state = self._state
         for alert in _worst_first(alerts):
-            self._try_to_announce(alert, now_ms)
+            if not self._try_to_announce(alert, now_ms) and now_ms >= state.rule.muted_until_ms:
+                others = [held for held in state.held if held.labels != alert.labels]
+                state.held = _worst_first([*others, copy(alert)])[:EXAMPLES_MAX]
             self._events.append(self.event(alert, "firing", now_ms))
 
     def resolve(self, alert: Alert, now_ms: int, reason: str = "") -> None:
@@ -53,11 +60,12 @@ class Announcer:
             for alert in (*filter(None, [state.failure]), *(_worst_first(waiting) if fits else ())):
                 if not alert.is_announced and self._try_to_announce(alert, now_ms):
                     self._events.append(self.event(alert, "firing", now_ms))
-            waiting = [alert for alert in waiting if not alert.is_announced]
-            if waiting and state.overflow is None:
-                state.overflow = _overflow(state.rule, _worst_first(waiting), now_ms)
-                self.fire([state.overflow], now_ms)
-        if state.overflow is not None and not waiting:
+            if state.overflow is None or now_ms >= state.summarized_ms + SUMMARY_MS:
+                self._summarize(now_ms)
+        else:
+            state.held = []
+        is_needed = state.held or any(not alert.is_announced for alert in waiting)
+        if state.overflow is not None and not is_needed:
             state.overflow.count = 0
             self.resolve(state.overflow, now_ms)
             state.overflow = None
@@ -88,6 +96,32 @@ class Announcer:
             destinations=rule.destinations if alert.is_announced else (),
         )
 
+    def _summarize(self, now_ms: int) -> None:
+        """Report the groups beyond the limit, if some are new. Alertmanager pages nobody for an
+        updated summary, so the worst new group then notifies separately."""
+        state = self._state
+        firing = {alert.labels for alert in state.alerts.values()}
+        waiting = [alert for alert in state.alerts.values() if not alert.is_announced]
+        waiting += [alert for alert in state.held if alert.labels not in firing]
+        old = [alert for alert in waiting if alert.is_summarized]
+        new = _worst_first([alert for alert in waiting if not alert.is_summarized])
+        if not new:
+            return
+        state.summarized_ms, state.held = now_ms, []
+        if state.overflow is not None:
+            worst = new.pop(0)
+            worst.is_announced = True
+            events = [self.event(worst, "firing", now_ms)]
+            if worst.labels not in firing:
+                ended = replace(worst, count=0, value=None)
+                events.append(self.event(ended, "resolved", now_ms, "The group no longer fires"))
+            self._events.extend(replace(event, needs_history=False) for event in events)
+        for alert in new:
+            alert.is_summarized = True
+        if new:
+            state.overflow = _overflow(state.rule, new + _worst_first(old), now_ms)
+            self.fire([state.overflow], now_ms)
+
     def _notify_all(
         self, status: Status, skipped: Collection[str], now_ms: int, reason: str = ""
     ) -> None:
@@ -105,6 +139,7 @@ class Announcer:
             if not self._allowance(now_ms):
                 return False
             self._state.announced_ms.append(now_ms)
+            self._state.held = [held for held in self._state.held if held.labels != alert.labels]
         alert.is_announced = True
         return True
 

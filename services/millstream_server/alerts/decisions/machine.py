@@ -8,17 +8,16 @@ from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
 from millstream_server.alerts.decisions.condition import Condition, Values, fitting
 from millstream_server.alerts.decisions.coverage import covered_topics
 from millstream_server.alerts.decisions.new_pattern import NewPattern
+from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS, Rule
-from millstream_server.alerts.decisions.silence import Silence, note_outage
+from millstream_server.alerts.decisions.silence import Silence
 from millstream_server.alerts.decisions.state import Alert, Event, RuleState
 from millstream_server.alerts.decisions.threshold import Threshold
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.standing.windows.model import Gap, Window
 from millstream_server.runtime.text.time_formats import format_duration
 
-#: A longer interruption is replayed only in part.
-REPLAY_MS = 3_600_000
-# The limit once a failure has been reported. All rules keep their lines in detail for as long as
+# The replay once a failure has been reported. All rules keep their lines in detail for as long as
 # any rule waits, so one unavailable partition would otherwise use up their memory.
 _FAILED_REPLAY_MS = 300_000
 #: How long a failover may take. A longer interruption is an outage.
@@ -86,7 +85,7 @@ class RuleMachine:
     @property
     def oldest_end_ms(self) -> int:
         """The end of the oldest window that ``advance`` looks at."""
-        return self._aligned(self.state.evaluated_ms - LATE_MS)
+        return self._aligned(oldest_timely_ms(self.state))
 
     @property
     def signatures(self) -> Mapping[tuple[str, ...], Signature]:
@@ -113,16 +112,16 @@ class RuleMachine:
         for alert in self.announcer.alerts():
             self.announcer.resolve(alert, now_ms, reason)
 
-    def check_topics(self, readable: Iterable[str], existing: Container[str], now_ms: int) -> None:
+    def check_topics(self, readable: Iterable[str], existing: Container[str]) -> None:
         """Take note of the topics that the rule selects and that its owner may read."""
-        topics, self._lost_topic = covered_topics(self.state, readable, existing, now_ms)
+        topics, self._lost_topic = covered_topics(self.state, readable, existing)
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
 
     def note_rejection(self, reason: str, now_ms: int) -> None:
         """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
         self._rejection = Gap("unavailable", reason) if reason else None
-        if reason and self.state.rule.kind == "silence":
+        if reason:
             note_outage(self.state, self.state.evaluated_ms, now_ms)
             self.has_changed = True
 
@@ -132,7 +131,10 @@ class RuleMachine:
         state = self.state
         behind_ms = now_ms - state.evaluated_ms
         is_late = behind_ms > 2 * self._interval_ms + FAILOVER_MS
-        if state.rule.kind == "silence" and (is_late or state.evaluated_ms < up_since_ms):
+        if state.rule.kind != "silence" and self.has_decided:
+            # A rule that is merely slow must not get more windows to reconsider.
+            is_late &= self.gap is not None and self.gap.kind == "unavailable"
+        if is_late or state.evaluated_ms < up_since_ms:
             note_outage(state, state.evaluated_ms, now_ms if is_late else up_since_ms)
             self.has_changed = True
         replay_ms = REPLAY_MS if state.failure is None else _FAILED_REPLAY_MS
@@ -143,7 +145,7 @@ class RuleMachine:
             skipped = Alert(role="failure", since_ms=state.evaluated_ms, message=message)
             self.events.append(self.announcer.event(skipped, "firing", state.evaluated_ms))
             self.announcer.resolve(skipped, now_ms)
-        state.evaluated_ms = now_ms - replay_ms
+        state.evaluated_ms = state.skipped_ms = now_ms - replay_ms
 
     def advance(self, values: Values, now_ms: int) -> Iterator[None]:
         """Decide the windows that have ended by ``now_ms``."""

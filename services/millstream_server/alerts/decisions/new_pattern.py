@@ -6,7 +6,7 @@ The known patterns are not stored. Each evaluator computes them from the lines o
 from collections.abc import Generator, Sequence
 
 from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
-from millstream_server.alerts.decisions.rule import LATE_MS
+from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import RuleState
 from millstream_server.logs.patterns.novelty import recognize
 from millstream_server.logs.patterns.signatures import Signature
@@ -88,7 +88,7 @@ class NewPattern(Condition):
 
     def _late_ms(self) -> int:
         """An earlier line has been decided already, or was imported."""
-        return self._state.evaluated_ms - LATE_MS - self._step_ms
+        return oldest_timely_ms(self._state) - self._step_ms
 
 
 def _by_first_line(window: Window) -> list[tuple[Key, Group]]:

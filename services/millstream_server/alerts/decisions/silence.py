@@ -4,11 +4,10 @@ from collections.abc import Generator, Sequence
 from typing import NamedTuple
 
 from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, fitting
+from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.queries.standing.windows.model import Gap, Key, LineRef, Window
-
-_OUTAGES_MAX = 32
 
 
 class _LastLine(NamedTuple):
@@ -16,13 +15,6 @@ class _LastLine(NamedTuple):
     #: Silence counts from the arrival, so that a delayed sender is not silent.
     arrived_ms: int
     samples: tuple[LineRef, ...] = ()
-
-
-def note_outage(state: RuleState, start_ms: int, end_ms: int) -> None:
-    """Record a period that does not count as silence."""
-    if state.outages and state.outages[-1][1] >= start_ms:
-        start_ms = min(start_ms, state.outages.pop()[0])
-    state.outages = [*state.outages, (start_ms, end_ms)][-_OUTAGES_MAX:]
 
 
 class Silence(Condition):
@@ -84,7 +76,7 @@ class Silence(Condition):
     ) -> None:
         """Add the groups that log now. Older lines come from an import, and lines without the
         fields belong to no sender."""
-        fresh_ms = windows[0].end_ms - LATE_MS - 2 * self._step_ms
+        fresh_ms = oldest_timely_ms(self._state) - self._step_ms
         new = {
             key: group.labels
             for window in windows
@@ -115,5 +107,8 @@ class Silence(Condition):
         # Senders need time to connect to a new cluster, and to reconnect after an outage.
         ready_ms = max((state.floor_ms, *(end for _, end in outages))) + min(window_ms, LATE_MS)
         if end_ms < ready_ms or end_ms <= state.covered_ms.get(key, 0):
+            return False
+        # The next line may be late. A long window already allows for that.
+        if end_ms - last.time_ms - excused_ms < min(window_ms, LATE_MS) + LATE_MS:
             return False
         return end_ms - last.arrived_ms - excused_ms >= window_ms

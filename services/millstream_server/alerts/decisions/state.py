@@ -27,6 +27,8 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     message: str = ""
     #: True once the rule's destinations are due to receive the firing.
     is_announced: bool = False
+    #: True once an overflow has counted this group.
+    is_summarized: bool = False
     #: For a threshold that only late lines exceed: the end of the newest such window, and the time
     #: until which the alert waits for further late lines.
     late_ms: int = 0
@@ -54,13 +56,19 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     covered_ms: dict[Key, int] = {}
     #: The recent times at which groups were announced.
     announced_ms: list[int] = []
+    #: When the groups beyond the limit were last reported.
+    summarized_ms: int = 0
+    #: The worst groups that the limit has held back since then, even if they have resolved.
+    held: list[Alert] = []
     #: For silence: the labels of the groups that must have lines. None until the baseline is read.
     expected: dict[Key, tuple[str, ...]] | None = None
     #: For silence: the groups whose last line arrived more than half a window late.
     delayed: set[Key] = set()
-    #: For silence: the recent periods in which the cluster may not have accepted lines.
+    #: The recent periods in which the cluster may not have accepted lines.
     outages: list[tuple[int, int]] = []
-    #: The topics that the rule has read, each with the time of its deletion, or 0.
+    #: The end of the last period that was too long to replay.
+    skipped_ms: int = 0
+    #: The keys are the topics that the rule has read.
     topics: dict[str, int] = {}
     #: True once a line has given the rule a value, which shows that its fields are spelled right.
     has_matched: bool = False

@@ -9,7 +9,7 @@ from millstream_server.logs.queries.language.groups import condition_for
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
-_EXAMPLES_MAX = 5
+EXAMPLES_MAX = 5
 
 
 def summary(rule: Rule, alert: Alert, status: Status) -> str:
@@ -38,7 +38,7 @@ def overflow_message(rule: Rule, alerts: Sequence[Alert]) -> str:
     """Return the sentence for the alerts that are not notified separately."""
     if rule.kind == "new_pattern":
         return f"Also firing for {counted(len(alerts), 'more new pattern')}"
-    examples = ", ".join("/".join(alert.labels) for alert in alerts[:_EXAMPLES_MAX])
+    examples = ", ".join("/".join(alert.labels) for alert in alerts[:EXAMPLES_MAX])
     return f"Also firing for {counted(len(alerts), 'more group')}, such as {examples}"
 
 

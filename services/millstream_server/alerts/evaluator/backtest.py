@@ -2,6 +2,8 @@
 
 import asyncio
 
+from msgspec.structs import replace
+
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
@@ -18,6 +20,7 @@ _WINDOWS_MAX = 216_000
 _SLICE_S = 0.002
 _STEPS_PER_WINDOW = 60
 _FIRINGS_MAX = 1000
+_RECENT_MS, _RECENT_STEP_MS = 900_000, 60_000
 
 
 async def backtest(
@@ -48,6 +51,20 @@ async def backtest(
     response.warnings.extend(series.warnings)
     response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
     return response
+
+
+async def likely_mistakes(
+    context: SearchContext, definition: pb.AlertRule, now_ms: int, caller: Caller
+) -> list[str]:
+    """Return the warnings that recent lines give about a rule. Raises ServiceError."""
+    query = rule_of(AlertRuleRecord(rule=definition)).standing_query(_RECENT_STEP_MS)
+    query = replace(query, window_ms=_RECENT_MS, lookback_ms=0, by_signature=False)
+    end_ms = now_ms + -now_ms % _RECENT_STEP_MS
+    series = await past_series(context, query, caller, end_ms, end_ms)
+    if series.reader is not None:  # A live rule waits for more lines before it warns.
+        series.reader.diagnosis.conclude(is_complete=False)
+    about_query = (text for text in series.warnings if text not in series.topic_warnings)
+    return list(filter(series.shows_mistake, about_query))
 
 
 def _step_ms(rule: Rule, period: range) -> int:
@@ -92,7 +109,7 @@ class _Report:
                     firing.since_ms = now_ms
             if alert.value is not None and alert.value > firing.value:
                 firing.value = alert.value
-        value = machine.value
+        value = machine.value if machine.state.rule.kind == "threshold" else None
         if value is not None and (
             not response.HasField("peak_value") or value > response.peak_value
         ):

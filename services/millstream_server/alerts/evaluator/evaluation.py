@@ -123,6 +123,14 @@ class Evaluation(Collector):
         async with self._backtests:
             return await backtest(self._context.search, rule, period, caller)
 
+    async def likely_mistakes(self, rule: alert_pb.AlertRule, caller: Caller) -> list[str]:
+        """Return warnings about a valid rule, such as a misspelt field. Raises ServiceError."""
+        from millstream_server.alerts.evaluator.backtest import likely_mistakes
+
+        context = self._context
+        async with self._backtests:
+            return await likely_mistakes(context.search, rule, context.clock.wall_ms(), caller)
+
     async def history(
         self, is_visible: Callable[[alert_pb.AlertEvent], bool], since_ms: int, limit: int
     ) -> list[alert_pb.AlertEvent]:

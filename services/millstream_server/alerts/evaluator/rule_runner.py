@@ -84,7 +84,7 @@ class RuleRunner:
             names = (topic.name for topic in topics)
             self.readable = {name for name in names if caller.access.permits(TOPIC, name)}
             self._image = image
-        self.machine.check_topics(self.readable, image.topic_ids, now_ms)
+        self.machine.check_topics(self.readable, image.topic_ids)
         return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
 
     async def _evaluate(self, series: Series, now_ms: int) -> None:

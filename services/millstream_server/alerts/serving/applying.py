@@ -155,7 +155,8 @@ class ApplyPlan:
     def _warnings(self, record: AlertRuleRecord) -> Iterator[str]:
         rule, owner = record.rule, principal_text(record.owner.user)
         yield from (hint.text for hint in check_query(rule.query))
-        if record.source and self._request.source not in ("", record.source):
+        takes_over = self._request.prune or record != self._image.catalog.rules.get(rule.name)
+        if takes_over and record.source and self._request.source not in ("", record.source):
             yield (
                 f"The rule was created by {record.source}, which can still prune it. To move the "
                 "rule, delete it and apply this file again."

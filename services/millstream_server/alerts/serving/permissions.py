@@ -2,11 +2,14 @@
 
 import re
 from collections.abc import Iterable
+from functools import cached_property
 
 from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.image import Image
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.queries.scope import Scope
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
@@ -19,10 +22,13 @@ class Permissions:
     """The permissions of one call. An ``owner`` has the form ``User:NAME``, and ``topics`` are the
     entries of a search."""
 
-    def __init__(self, caller: Caller, index: AclIndex, log_topics: LogTopics) -> None:
+    def __init__(
+        self, caller: Caller, index: AclIndex, log_topics: LogTopics, image: Image
+    ) -> None:
         self.principal = principal_text(caller.principal)
         self._caller = caller
         self._index = index
+        self._image = image
         self._log_topics = log_topics
         self._readable: dict[str, bool] = {}
         self.is_admin = not caller.access.enforced or allows(
@@ -39,8 +45,12 @@ class Permissions:
         return self._owns(owner, topics) or self.may_read_all(topics)
 
     def may_see(self, owner: str, topics: Iterable[str]) -> bool:
-        """True if the caller may see a definition."""
-        return self.is_admin or self.may_see_results(owner, topics)
+        """True if the caller may see a definition. ``@logs`` is the console's default, and few
+        users may read all of its patterns, so its existing topics suffice here."""
+        if self.is_admin or self.may_see_results(owner, topics):
+            return True
+        others = (entry for entry in topics if entry != LOG_TOPICS)
+        return self.may_read_all(others) and self._may_read_existing_logs
 
     def may_change(self, owner: str, topics: Iterable[str]) -> bool:
         """True if the caller may replace, mute or delete an item."""
@@ -69,6 +79,11 @@ class Permissions:
             Reason.PERMISSION_DENIED,
             f"{self.principal} does not have the permission READ on {missing}",
         )
+
+    @cached_property
+    def _may_read_existing_logs(self) -> bool:
+        existing = Scope([LOG_TOPICS], self._log_topics).topics(self._image)
+        return bool(existing) and self.may_read_all(topic.name for topic in existing)
 
     def _owns(self, owner: str, topics: Iterable[str]) -> bool:
         # Everything that was stored before security was turned on has the anonymous owner.

@@ -1,6 +1,8 @@
 """The public ``AlertService``."""
 
+import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 from millstream.v1 import alert_service_pb2 as pb
@@ -36,6 +38,7 @@ from millstream_server.runtime.system.interfaces import Clock
 
 _MUTE_MS_MAX = 366 * DAY_MS
 _TESTED_MS_MAX = 366 * DAY_MS
+_FIELD_CHECK_S = 2.0
 _EVENTS = 100
 _EVENTS_MAX = 10_000
 _REQUEST_BYTES_MAX = 2 * 1024 * 1024
@@ -60,7 +63,15 @@ class AlertServicer:
             caller.add_to_audit({"destinations": names, "pruned": listed(change.removed_rules)})
             return response
 
-        return await self._store.change(plan, caller, validate_only=request.validate_only)
+        response = await self._store.change(plan, caller, validate_only=request.validate_only)
+        # The change is committed. If this check fails, the rule's status has the warnings later.
+        with suppress(ServiceError, TimeoutError):
+            async with asyncio.timeout(_FIELD_CHECK_S):
+                for rule, outcome in zip(request.rules, response.rules, strict=False):
+                    if outcome.action != pb.ALERT_ACTION_UNCHANGED:
+                        found = await self._evaluation.likely_mistakes(checked_rule(rule), caller)
+                        outcome.warnings[:] = list(dict.fromkeys([*outcome.warnings, *found]))
+        return response
 
     async def delete_rule(
         self, request: pb.DeleteAlertRuleRequest, caller: Caller
@@ -218,7 +229,7 @@ def _alert(
             since_ms=status.since_ms,
             evaluated_ms=status.evaluated_ms,
             delivery_error=status.delivery_error,
-            warnings=["The details are hidden, because you may not read all of the rule's topics."],
+            warnings=["The details are hidden: the rule can select topics that you may not read."],
         )
     return pb.Alert(
         rule=record.rule,
@@ -269,6 +280,7 @@ ALERT_SERVICE = Service(
         Operation.READ,
         _applied,
         Audit(details=_applied_names),
+        quotas=(REQUESTS, SEARCH_TIME),
         request_bytes_max=_REQUEST_BYTES_MAX,
     ),
     Row("DeleteAlertRule", AlertServicer.delete_rule, *_READER, _named("rule")),

@@ -34,7 +34,7 @@ class CatalogStore:
 
     def permissions(self, caller: Caller) -> Permissions:
         """Return the caller's permissions under the ACLs of the node's image."""
-        return Permissions(caller, self.authorizer.index, self.log_topics)
+        return Permissions(caller, self.authorizer.index, self.log_topics, self._plane.image)
 
     async def newest_image(self) -> Image:
         """Return the image for a read, which may be stale while the quorum is unreachable."""

@@ -67,7 +67,7 @@ def create(
         millstream alert create quiet @logs --silence --by service --to oncall
         millstream alert create new-errors @logs --new-pattern --to oncall
     """
-    from millstream import AlertRule
+    from millstream import AlertRule, PermissionDeniedError
 
     _check_name_is_first(name)
     condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
@@ -86,9 +86,17 @@ def create(
     )
     destinations = options.destinations_of("", webhook, slack, alertmanager)
     with invocation.admin() as admin:
-        changes = admin.apply_alerts(
-            [rule], destinations, create_only=not replaces, validate_only=invocation.dry_run
-        )
+        try:
+            changes = admin.apply_alerts(
+                [rule], destinations, create_only=not replaces, validate_only=invocation.dry_run
+            )
+        except PermissionDeniedError:
+            if destinations:
+                invocation.output.warn(
+                    "Only an administrator may pass a URL. Other users pass --to with a name\n"
+                    "from `millstream alert destination list`."
+                )
+            raise
     reports.show_changes(invocation, changes)
 
 
@@ -96,7 +104,7 @@ def list_alerts(invocation: Invocation) -> None:
     """List the alert rules and their states.
 
     A rule is `ok`, `firing`, `failing` if it cannot be evaluated, or `unknown` if no broker has
-    evaluated it.
+    evaluated it or it seems to have a mistake, such as a misspelt field.
     """
     with invocation.admin() as admin:
         reports.show_alerts(invocation.output, admin.list_alerts())

@@ -159,6 +159,8 @@ def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
     assert "rule quiet deleted" in run("apply FILE --prune", FILE)
     assert names(admin) == ["manual", "new", "other", "slow"]
     assert run("apply FILE", run("export")).count(" unchanged\n") == 4
+    assert "can still prune" not in run("apply FILE", run("export"))
+    assert "can still prune" in run("apply FILE --prune --dry-run", run("export"))
     run("apply FILE --prune", "rules: []")
     assert names(admin) == ["manual", "other"]
 

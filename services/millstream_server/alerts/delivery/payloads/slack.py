@@ -21,8 +21,9 @@ def body(notification: Notification) -> bytes:
     # The rule's author wrote the description, so the URL of a runbook stays a link.
     description = html.escape(notification.description, quote=False).replace("`", "'")
     block = ["```", inert(notification.summary), *details(notification), "```"]
+    group = notification.pattern or ", ".join(notification.group.values())
     attachment = {
-        "fallback": headline,
+        "fallback": f"{headline} ({inert(group)})" if group else headline,
         "color": _COLORS[notification.status],
         "text": "\n".join([*block, shortened(description, _DESCRIPTION_LENGTH_MAX)]).strip(),
         "mrkdwn_in": ["text"],

@@ -11,6 +11,9 @@ _LENGTH_MAX = 4000
 def body(notification: Notification) -> bytes:
     """Log text is unescaped data here, under keys that no chat service displays."""
     group = {name: shortened(value, _LENGTH_MAX) for name, value in notification.group.items()}
+    # An error has no log text, and its names and commands must be fit to paste.
+    summary = notification.summary
+    summary = shortened(summary, _LENGTH_MAX) if notification.kind == "error" else inert(summary)
     samples = [
         {
             "topic": sample.topic,
@@ -33,7 +36,7 @@ def body(notification: Notification) -> bytes:
             "labels": notification.labels,
             "group": group,
             "pattern": shortened(notification.pattern, _LENGTH_MAX),
-            "summary": inert(notification.summary),
+            "summary": summary,
             "count": notification.count,
             "value": notification.value,
             "threshold": notification.threshold,

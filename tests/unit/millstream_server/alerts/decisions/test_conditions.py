@@ -84,7 +84,7 @@ def test_an_average_waits_for_all_partitions():
 def test_a_silent_group_fires_until_it_logs_again():
     world = silence()
     world.log(1, "shop")
-    assert world.run(2000) == [("firing", "shop", 35)]
+    assert world.run(2000) == [("firing", "shop", 95)]
     world.fail_over(5, compacts=True)
     world.log(2101, "shop")
     assert world.run(2110) == [("resolved", "shop", 2105)]
@@ -178,3 +178,42 @@ def test_a_late_pattern_fires_and_an_imported_one_does_not():
     for time_s in range(400, 600, 10):  # A sender delivers its backlog.
         world.log(time_s, "Payment was declined", late_s=600 - time_s)
     assert statuses(world.run(620)) == ["firing"]
+
+
+@pytest.mark.parametrize("window_s", [10, 30, 60, 90, 300])
+def test_a_sender_that_is_suddenly_a_minute_late_is_not_silent(window_s):
+    world = silence(window_ms=window_s * 1000)
+    for time_s in range(1, 400, min(window_s, 60)):
+        world.log(time_s, "shop", late_s=60 * (time_s > 100))
+    assert world.run(400) == []
+
+
+def test_a_long_silence_fires_without_a_further_delay():
+    world = silence(window_ms=120_000)
+    world.log(1, "shop")
+    assert world.run(200) == [("firing", "shop", 125)]
+
+
+@pytest.mark.parametrize("create", [World, patterns])
+@pytest.mark.parametrize("down_s", [100, 3000])
+@pytest.mark.parametrize(("resent_s", "expected"), [(50, ["firing", "resolved"]), (120, [])])
+def test_an_outage_does_not_count_as_lateness(create, down_s, resent_s, expected):
+    world = create()
+    world.log(21, *["Disk is full"] * (create is patterns), late_s=down_s + resent_s)
+    world.run(20)
+    world.fail_over(down_s)
+    world.up_since_ms = world.now_ms
+    for time_s in range(40, 300, 20):
+        world.run(down_s + time_s)
+        world.fail_over()
+    assert statuses(world.sent) == expected
+
+
+def test_lines_that_a_full_disk_rejected_still_count():
+    world = World()
+    world.log(21, late_s=200)
+    world.run(20)
+    world.rejection = "the disk is full"
+    world.run(200)
+    world.rejection = ""
+    assert ("firing", "group", 225) in world.run(300)

@@ -66,11 +66,11 @@ def test_a_forbidden_topic_fails_the_rule_and_resolves_nothing(firing):
     assert firing.run(510) == [("resolved", "group", 505), ("resolved", "failure", 505)]
 
 
-def test_a_deleted_topic_of_a_pattern_fails_the_rule_for_a_while():
+def test_a_deleted_topic_of_a_pattern_notifies_nobody():
     world = World()
     world.run(10)
     world.readable = world.existing = {"logs.a"}
-    assert world.run(100) == [("firing", "failure", 15), ("resolved", "failure", 75)]
+    assert (world.run(20), world.state()) == ([], "OK")
 
 
 def test_a_doubtful_rule_is_not_ok_before_its_first_match():
@@ -101,3 +101,37 @@ def test_groups_that_exceed_the_state_fail_the_rule():
     for user in range(1500):
         world.log(1, f"{user:01000}")
     assert ("firing", "failure", 5) in world.run(5)
+
+
+def overflowing(window_ms):
+    world = World(group_by=("path",), window_ms=window_ms)
+    for path in range(ANNOUNCED_MAX + 5):
+        world.log(1, f"/{path}")
+    assert world.run(10)[-1] == ("firing", "overflow", 5)
+    return world
+
+
+def test_new_groups_beyond_the_limit_notify_once_a_minute():
+    world = overflowing(280_000)
+    world.log(12, "/pay", count=200)
+    world.log(22, "/cart")
+    world.log(70, "/login")
+    assert world.run(70) == [("firing", "/pay", 65), ("firing", "overflow", 65)]
+    assert "6 more groups, such as /cart" in event_in(world.history[-1]).message
+    world.fail_over()
+    assert world.run(280) == [("firing", "/login", 125)]
+    world.run(400)
+    assert set({sent.subject: sent.status for sent in world.sent}.values()) == {"resolved"}
+    assert len({sent.id for sent in world.sent}) == len(world.sent)
+
+
+def test_a_group_beyond_the_limit_notifies_even_if_it_resolves_before_the_next_summary():
+    world = overflowing(20_000)
+    world.log(12, "/pay", count=200)
+    world.run(60)
+    world.fail_over()
+    assert world.run(400) == [
+        ("firing", "/pay", 65),
+        ("resolved", "/pay", 65),
+        ("resolved", "overflow", 65),
+    ]

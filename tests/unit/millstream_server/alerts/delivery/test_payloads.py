@@ -82,6 +82,11 @@ def test_a_chat_message_has_the_count_the_samples_and_the_link():
     assert attachment["title_link"] == notification().link
 
 
+def test_the_preview_of_a_chat_message_names_the_group():
+    body = json.loads(slack.body(notification(group={"path": "/pay"})))
+    assert body["attachments"][0]["fallback"] == "Firing: errors (/pay)"
+
+
 def test_long_texts_fit_into_a_discord_embed_and_keep_their_end():
     text = "\0&" * 50_000 + "ValueError"
     samples = notification(line=text).samples * 9

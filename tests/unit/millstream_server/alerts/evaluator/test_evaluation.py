@@ -11,6 +11,7 @@ import pytest
 
 from millstream import Admin, AlertRule, InvalidRequestError, NewTopic, Producer
 from millstream.testing import Cluster
+from millstream_server.alerts.decisions import machine, silence
 from millstream_server.alerts.evaluator import term
 from millstream_server.runtime.text.time_formats import format_timestamp
 from tests.fakes.webhook import Webhook
@@ -83,7 +84,8 @@ def site(cluster):
         yield site
 
 
-def test_importing_an_old_file_pages_nobody(site, tmp_path):
+def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
+    monkeypatch.setattr(silence, "LATE_MS", 0)
     site.create("errors", above=0)
     site.create("quiet", kind="silence", group_by=["service"], window_ms=1000)
     site.create("novel", kind="new_pattern")
@@ -119,11 +121,33 @@ def test_a_misspelt_field_is_not_ok(site):
     assert "(typo)" in site.finding("ALERT_RULES_DOUBTFUL")
 
 
-def test_a_deleted_topic_of_a_pattern_notifies(site):
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"above": 1, "query": "servce=shop"},
+        {"above": 1, "statistic": "p95(servce)"},
+        {"kind": "silence", "group_by": "servce"},
+    ],
+)
+def test_creation_warns_about_a_field_that_no_recent_line_has(site, fields):
+    def warnings(**fields):
+        [change] = site.admin.apply_alerts([site.rule("new", **fields)], validate_only=True)
+        return [text for text in change.warnings if "no destination" not in text]
+
+    site.log(service="shop")
+    assert "servce" in wait_until(lambda: warnings(**fields))[0]
+    assert not warnings(above=1, query="service=shop level=fatal")
+
+
+def test_only_deleting_the_last_topic_of_a_pattern_notifies(site, monkeypatch):
+    monkeypatch.setitem(machine._PATIENCE_MS, "no_topic", 0)
     site.admin.create_topics([NewTopic(f"{site.topic}2", 1)])
     site.create("orphan", above=0)
     site.admin.delete_topics([f"{site.topic}2"])
-    assert "app2 was deleted" in site.received(kind="error", status="firing")["summary"]
+    site.evaluated("orphan", 500)
+    assert not site.webhook.requests
+    site.admin.delete_topics([site.topic])
+    assert f"'{site.topic}*'" in site.received(kind="error", status="firing")["summary"]
     assert "(orphan)" in site.finding("ALERT_RULES_FAILING")
 
 

@@ -10,7 +10,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.alerts.storage import ledger
 from millstream_server.alerts.storage.history_lines import event_in
-from tests.fakes.alert_world import Crash, World
+from tests.fakes.alert_world import START_MS, Crash, World
 
 GOLDEN = Path(__file__).parent / "golden"
 KINDS = ("threshold", "silence", "new_pattern")
@@ -47,12 +47,12 @@ def crash_at(world, step):
 def test_a_failover_at_any_step_only_repeats_notifications(kind, seed, monkeypatch):
     monkeypatch.setattr(ledger, "_BATCH_BYTES", 1)
     expected, random = scenario(kind, seed), Random(seed)
-    assert expected.run(100)
+    assert expected.run(160)
     for step in count():
         world = scenario(kind, seed)
         crash_at(world, step)
         try:
-            world.run(100)
+            world.run(160)
             break
         except Crash:
             # For silence, a longer interruption is an outage.
@@ -61,7 +61,7 @@ def test_a_failover_at_any_step_only_repeats_notifications(kind, seed, monkeypat
         world.now_ms += 5000
         world.decide()
         world.publish()
-        world.run(100)
+        world.run(160)
         assert list(dict.fromkeys(world.sent)) == expected.sent, step
         assert set(world.history) == set(expected.history), step
 
@@ -75,13 +75,11 @@ def test_an_interruption_that_is_too_long_to_replay_is_in_the_history():
 
 
 def interrupted(kind):
-    """Return a world that has stored a firing, and has not delivered it."""
+    """Return the world of a golden state, which has a firing that is not yet delivered."""
     group_by = () if kind == "new_pattern" else ("service",)
     world = World(kind, group_by=group_by, baseline_ms=600_000, labels={"team": "shop"})
     world.log(1, "shop")
-    while not world.ledger.events:
-        world.now_ms += 5000
-        world.decide()
+    world.now_ms = START_MS + (35_000 if kind == "silence" else 5000)
     return world
 
 
