@@ -310,7 +310,7 @@ class NodeConfig(BaseModel):
     offsets_topic_replication_factor: int = _key(
         "offsets.topic.replication.factor",
         0,
-        "Replication factor of __consumer_offsets and __transaction_state. 0: three, or the number "
+        "Replication factor of internal topics, such as __consumer_offsets. 0: three, or the number "
         "of brokers if there are fewer.",
         ge=0,
         le=1000,
