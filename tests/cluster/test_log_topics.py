@@ -1,5 +1,10 @@
 """Senders create missing log topics, and ``@logs`` searches all of them."""
 
+import json
+import re
+import shlex
+from functools import partial
+
 import pytest
 
 import millstream
@@ -11,11 +16,12 @@ from millstream_protocol.errors import Reason
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
-from millstream_server.local_cluster.supervisor import format_folders
-from tests.cluster.released import command, run_version, unpack_release
+from tests.cluster.released import command, format_with, run_version, unpack_release
+from tests.cluster.shell import curl, refused_curl
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import error_from, secured_cluster
+from tests.waiting import wait_until
 
 # The defaults of `millstream serve`. A test cluster would otherwise create every topic.
 PRODUCTION = {"auto.create.topics.enable": False, "auto.create.log.topics.enable": True}
@@ -124,22 +130,61 @@ def test_a_java_consumer_creates_no_log_topic(secured, client_id):
         assert codes(look_up(client, "logs.typo")) == {UNKNOWN_TOPIC}
 
 
+TOP = "search logs --count-by n --top 1"
+NEWER_COMMANDS = [
+    "search logs --stats sum(n)",
+    "fields logs",
+    "patterns logs",
+    """search logs '@pattern="Order <*> placed"'""",
+    """search logs 'NOT ("@pattern"="Order <*> placed")' --count""",
+    "search logs n===1",
+]
+
+
 @pytest.mark.slow
-def test_a_broker_of_0_3_0_is_reported_as_too_old(tmp_path):
+def test_a_broker_or_leader_of_0_3_0_is_reported_as_too_old(tmp_path, capfd):
     old = unpack_release(tmp_path, "deac5b1e")
 
-    def prepare(plan):
-        format_folders(plan)
-        for node in plan.nodes:
-            run_version(node, old)
+    def run(words):
+        return main([*shlex.split(words), "-b", broker.address]), *capfd.readouterr()
+
+    def check_fails(words, message):
+        code, _, err = run(words)
+        assert code > 1, words
+        assert re.search(message, err), words
 
     with ReservedPorts() as ports:
-        taken = ports.take_all([0] * port_count(1, 1, 1))
+        taken = ports.take_all([0] * port_count(1, 2, 1))
         plan = plan_cluster(
-            tmp_path / "cluster", taken, cluster_id="old", metadata=1, brokers=1, coordinators=1
+            tmp_path / "cluster", taken, cluster_id="old", metadata=1, brokers=2, coordinators=1
         )
-        with LocalCluster(plan, command=command, prepare=prepare) as cluster:
+        broker, _ = plan.with_role("broker")
+        with LocalCluster(plan, command=command, prepare=partial(format_with, old)) as cluster:
             cluster.start()
             cluster.wait_ready()
+            client = {"bootstrap_servers": broker.address}
+            with Admin(**client) as admin, Producer(**client) as producer:
+                admin.create_topics([NewTopic("logs", 2, 1)])
+                for n in range(10):
+                    line = {"message": f"Order {n} placed", "n": min(n, 1)}
+                    producer.send("logs", json.dumps(line), partition=n % 2)
             with pytest.raises(UnsupportedError, match="@logs, which requires a broker newer"):
-                list(millstream.search("@logs", bootstrap_servers=cluster.bootstrap_servers))
+                list(millstream.search("@logs", **client))
+            for words in (*NEWER_COMMANDS, TOP, "alert list", "alert create a logs --above 0"):
+                check_fails(words, r"version 0\.[34]\.0")
+            assert run("""search logs 'NOT "a === b @pattern=c"' --count""")[:2] == (0, "10\n")
+
+            cluster.kill(broker.name)
+            run_version(broker)
+            cluster.restart(broker.name)
+            cluster.wait_ready()
+            top = (0, '{"by":{"n":"1"},"count":9}\n')
+            wait_until(lambda: run(TOP)[:2] == top, lambda: str(run(TOP)), 0.2)
+            for words in NEWER_COMMANDS:
+                check_fails(words, "its leader has version 0.3.0")
+            # The SDK may send these calls to either broker.
+            rule = {"name": "a", "topics": ["logs"], "kind": "ALERT_KIND_THRESHOLD"}
+            error = refused_curl(broker.address, "AlertService/ApplyAlerts", {"rules": [rule]})
+            assert "upgrade all nodes" in error
+            tested = curl(broker.address, "AlertService/TestAlertRule", {"rule": rule})
+            assert re.search("is incomplete.*0.3.0", str(tested["warnings"]))

@@ -1,5 +1,6 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
+import re
 from dataclasses import replace
 from typing import Any
 
@@ -23,6 +24,8 @@ from millstream.v1 import search_service_pb2 as pb
 
 _log = get_logger("millstream.search")
 _FAILURES_NAMED_MAX = 3
+_QUOTED = re.compile(r"""(?<![^\s(=<>~])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')""")
+_EXACT_TERM = re.compile(r"(?<![^\s(])(?:@pattern\s*+!?=|[\w@][\w.@/-]*+\s*+===)")
 
 
 class SearchState:
@@ -36,9 +39,12 @@ class SearchState:
 
     def __init__(self, request: pb.SearchRequest, *, allow_partial: bool) -> None:
         self._request = request
-        self._needs_statistics = bool(request.count.statistics or request.count.top)
-        if self._needs_statistics:
+        self._needs_new_broker = bool(request.count.statistics or request.count.top)
+        if self._needs_new_broker:
             self.unsupported = "cannot compute statistics or top values before version 0.4.0"
+        elif _has_exact_terms(request.query):
+            self._needs_new_broker = True
+            self.unsupported = "cannot search with @pattern or === before version 0.4.0"
         self._allow_partial = allow_partial
         self._progress = SearchProgress()
         # The progress when the previous call failed.
@@ -64,7 +70,7 @@ class SearchState:
 
     def check_supported(self, response: pb.SearchResponse) -> None:
         """Raise UnsupportedError if the broker has ignored a part of the request."""
-        if self._needs_statistics and not response.progress.supports_statistics:
+        if self._needs_new_broker and not response.progress.supports_statistics:
             raise UnsupportedError("upgrade the broker")
 
     def take(self, response: pb.SearchResponse) -> SearchPage:
@@ -111,6 +117,12 @@ class SearchState:
                 _place(failure): from_code(failure.error, failure.message) for failure in failures
             }
             raise error
+
+
+def _has_exact_terms(query: str) -> bool:
+    """True if a query has ``@pattern`` or ``===``, which version 0.3.0 silently misreads."""
+    unquoted = _QUOTED.sub(lambda text: "@pattern" if text[0][1:-1] == "@pattern" else "_", query)
+    return _EXACT_TERM.search(unquoted) is not None
 
 
 def _place(failure: SearchFailure) -> TopicPartition:

@@ -14,11 +14,11 @@ _STEP_BYTES = 16 * 1024
 
 
 def reject_old_scan(response: SearchSpanResponse) -> None:
-    """Raise ServiceError if a leader scanned records, but could only count them."""
-    if not response.scan_version and (response.worker_us or response.counts):
+    """Raise ServiceError if a leader scanned records, but ignored or misread the request."""
+    if not response.scan_version and (response.worker_us or response.counts or response.hits):
         raise ServiceError(
             Reason.UNSUPPORTED,
-            "its leader has version 0.3.0, which can only find and count lines; upgrade it",
+            "its leader has version 0.3.0, which does not support this query; upgrade it",
         )
 
 

@@ -18,7 +18,7 @@ from millstream_server.logs.queries.aggregation import Aggregation
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.diagnosis import Diagnosis
 from millstream_server.logs.queries.language.foreign_syntax import Hint
-from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.logs.queries.language.parser import has_exact_terms, parse_query
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
@@ -76,7 +76,11 @@ class Search:
         self._totals = Totals(request.count, context.memory_bytes)
         self._result_warnings: list[str] = []
         self._aggregation = aggregation or self._totals
-        self._needs_new_leaders = aggregation is not None or bool(request.count.statistics)
+        self._needs_new_leaders = (
+            aggregation is not None
+            or bool(request.count.statistics)
+            or has_exact_terms(request.query)
+        )
         self._diagnosis = Diagnosis(parse_query(request.query), request.count)
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHits("" if request.cursor else request.query)
@@ -337,7 +341,7 @@ class Search:
             hints=[*(hint.text for hint in self._hints), *self._no_hits.hints, *warnings],
             warnings=warnings,
             cut=self._totals.cut,
-            supports_statistics=is_counting,
+            supports_statistics=True,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

@@ -105,6 +105,14 @@ def required_terms(text: str) -> list[tuple[str, Term]]:
     return parser.alternatives[0] if len(parser.alternatives) == 1 else []
 
 
+def has_exact_terms(text: str) -> bool:
+    """True if a query has ``@pattern`` or ``===``. Version 0.3.0 accepts both, with another
+    meaning. Raises QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.has_exact_terms
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self._text = text
@@ -113,6 +121,7 @@ class _Parser:
         self._patterns = 0
         self._unicode_classes = 0
         self._negations = 0
+        self.has_exact_terms = False
         self.hints: list[foreign_syntax.Hint] = []
         #: For each side of the outermost OR, its terms with their texts.
         self.alternatives: list[list[tuple[str, Term]]] = []
@@ -260,6 +269,7 @@ class _Parser:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
             raise QueryError(f"a value is missing after {sign}", self._at)
         if sign == "===":
+            self.has_exact_terms = True
             return InGroup(field, "*".join(self._pieces()))
         if sign in _COMPARISONS:
             return self._comparison(field, _COMPARISONS[sign])
@@ -276,6 +286,7 @@ class _Parser:
         # Only a broker that receives this term needs to compile the expressions for masking.
         from millstream_server.logs.queries.language.templates import HasTemplate
 
+        self.has_exact_terms = True
         start, term = self._at, self._condition(field, sign.removeprefix("!"))
         self._at = start
         term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
