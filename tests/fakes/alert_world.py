@@ -95,7 +95,9 @@ class World:
         self.ledger.restore(self.stored)
 
     def decide(self):
-        self.ledger.follow(filter(None, [self.rule]), self.now_ms)
+        self.ledger.follow(
+            filter(None, [self.rule]), self.now_ms, lambda rule: rule.owner == "User:admin"
+        )
         for machine in self.ledger.machines.values():
             machine.resume(self.now_ms, self.up_since_ms)
             machine.check_topics(self.readable, self.existing)

@@ -165,6 +165,22 @@ def test_the_rule_of_a_deleted_user_fails_until_it_is_adopted(user, root):
     wait_for_groups(root, "orphan", "open", "secret")
 
 
+def test_adopting_keeps_the_alerts_only_for_a_reader_of_all_topics(user, root):
+    def history(admin):
+        return {(event.kind, *event.group.values()) for event in admin.list_alert_history("passed")}
+
+    user("founder", OPEN).create_alert(rule("passed"))
+    wait_for_groups(root, "passed", "open")
+    root.apply_alerts([rule("passed")], take_ownership=True)
+    wait_until(lambda: ("firing", "secret") in history(root))
+    assert ("resolved", "open") not in history(root)
+
+    heir = user("heir", OPEN, ("ALTER", "cluster"))
+    heir.apply_alerts([rule("passed")], take_ownership=True)
+    assert customers(wait_until(lambda: heir.describe_alert("passed").firing)) == {"open"}
+    assert wait_until(lambda: history(heir)) == {("firing", "open")}
+
+
 def test_of_two_users_who_create_a_name_on_different_brokers_only_one_succeeds(secured):
     stubs = [
         AlertServiceStub(secured.client(secured.token(f"racer{broker}", OPEN), broker))

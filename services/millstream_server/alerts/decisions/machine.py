@@ -92,18 +92,20 @@ class RuleMachine:
         """See ``Condition``."""
         return self._condition.signatures
 
-    def edit(self, rule: Rule) -> None:
-        """Continue with a changed or muted rule."""
+    def edit(self, rule: Rule, *, owner_reads_all: bool) -> None:
+        """Continue with a changed or muted rule. The state has values from lines, so a new owner
+        inherits it only if that user may read every topic that the rule can select."""
         state, old = self.state, self.state.rule
         self.has_changed = True
-        if rule.subject != old.subject:
+        is_adopted = rule.owner != old.owner
+        if rule.subject != old.subject or (is_adopted and not owner_reads_all):
             self.retire(CHANGED, rule.updated_ms)
             self._begin(initial_state(rule))
             return
         self.announcer.readdress(rule)
         if rule.updated_ms != old.updated_ms:
             state.topics = {}
-        if (rule.above, rule.standing_query(1)) != (old.above, old.standing_query(1)):
+        if is_adopted or rule.above != old.above or rule.standing_query(1) != old.standing_query(1):
             state.floor_ms = state.evaluated_ms
             self._begin(state)
 

@@ -46,7 +46,7 @@ class Rule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def subject(self) -> tuple[object, ...]:
         """The fields that give the rule's alerts their meaning. Alerts survive other changes."""
-        return self.kind, self.topics, self.query, self.statistic, self.group_by, self.owner
+        return self.kind, self.topics, self.query, self.statistic, self.group_by
 
     def step_ms(self, interval_ms: int) -> int:
         """Return the time between the ends of two windows. A short window gets a step that divides

@@ -10,12 +10,14 @@ import structlog
 from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
-from millstream_server.alerts.decisions.rule import rule_of
+from millstream_server.alerts.decisions.rule import Rule, rule_of
 from millstream_server.alerts.decisions.status import DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import Publisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
+from millstream_server.alerts.owners import owner_caller
+from millstream_server.alerts.serving.permissions import Permissions
 from millstream_server.alerts.storage.ledger import Ledger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.logs.queries.standing.service import StandingQueries
@@ -160,7 +162,7 @@ class Term:
 
     def _follow_rules(self, now_ms: int) -> None:
         ledger, records = self._ledger, self._context.cluster.image.catalog.rules
-        for rule_id in ledger.follow(map(rule_of, records.values()), now_ms):
+        for rule_id in ledger.follow(map(rule_of, records.values()), now_ms, self._owner_reads_all):
             self._has_changes.set()
             if runner := self._runners.pop(rule_id, None):
                 runner.abandon()
@@ -171,6 +173,16 @@ class Term:
                 self._runners[rule_id] = RuleRunner(
                     self._context, self._queries, machine, self._has_changes.set
                 )
+
+    def _owner_reads_all(self, rule: Rule) -> bool:
+        context, image = self._context, self._context.cluster.image
+        owner, authorizer = image.catalog.rules[rule.name].owner, context.authorizer
+        try:
+            caller = owner_caller(owner, authorizer, self._clock.wall_ms())
+        except ServiceError:
+            return False
+        permissions = Permissions(caller, authorizer.index, context.search.log_topics, image)
+        return permissions.may_read_all(rule.topics)
 
     async def _store(self) -> None:
         while True:

@@ -1,7 +1,7 @@
 """The rules and the pending events of an evaluator, and the writes that store them. No I/O."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
@@ -58,7 +58,9 @@ class Ledger:
                     time_ms = checkpoint.exceptions.get(rule_id, checkpoint.evaluated_ms)
                     machine.state.evaluated_ms = time_ms
 
-    def follow(self, rules: Iterable[Rule], now_ms: int) -> list[str]:
+    def follow(
+        self, rules: Iterable[Rule], now_ms: int, owner_reads_all: Callable[[Rule], bool]
+    ) -> list[str]:
         """Adopt the rules of the metadata. Return the ids of those that have changed or gone."""
         current = {rule.rule_id: rule for rule in rules}
         changed = [rule_id for rule_id in self.machines if rule_id not in current]
@@ -70,7 +72,7 @@ class Ledger:
                 self.machines[rule_id] = RuleMachine(initial_state(rule), self._interval_ms)
                 self.machines[rule_id].has_changed = True
             elif machine.state.rule != rule:
-                machine.edit(rule)
+                machine.edit(rule, owner_reads_all=owner_reads_all(rule))
                 changed.append(rule_id)
         return changed
 

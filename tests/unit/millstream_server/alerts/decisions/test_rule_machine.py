@@ -43,6 +43,8 @@ def test_a_deletion_during_a_failover_resolves_and_leaves_no_state(firing):
     ("change", "expected"),
     [
         ({"description": "text"}, []),
+        ({"owner": "User:admin"}, []),
+        ({"owner": "User:restricted"}, ["resolved hook", "firing hook"]),
         ({"above": 4}, []),
         ({"above": 5}, ["resolved hook"]),
         ({"query": "x"}, ["resolved hook", "firing hook"]),
