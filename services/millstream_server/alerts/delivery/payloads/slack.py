@@ -12,18 +12,21 @@ from millstream_server.alerts.delivery.payloads.text import details, inert, shor
 
 _COLORS = {"firing": "#d1242f", "resolved": "#1a7f37"}
 _DESCRIPTION_LENGTH_MAX = 1000
+_GROUP_LENGTH_MAX = 100
 
 
 def body(notification: Notification) -> bytes:
-    """Log text is inert, and also in a code block, where a user's bare name is no mention."""
+    """Log text is inert, and also marked as code, where a user's bare name is no mention."""
     subject = " cannot be evaluated" if notification.kind == "error" else ""
     headline = f"{notification.status.capitalize()}: {inert(notification.rule)}{subject}"
     # The rule's author wrote the description, so the URL of a runbook stays a link.
     description = html.escape(notification.description, quote=False).replace("`", "'")
     block = ["```", inert(notification.summary), *details(notification), "```"]
     group = notification.pattern or ", ".join(notification.group.values())
+    if group:
+        headline += f" (`{inert(shortened(group, _GROUP_LENGTH_MAX))}`)"
     attachment = {
-        "fallback": f"{headline} ({inert(group)})" if group else headline,
+        "fallback": headline.replace("`", ""),
         "color": _COLORS[notification.status],
         "text": "\n".join([*block, shortened(description, _DESCRIPTION_LENGTH_MAX)]).strip(),
         "mrkdwn_in": ["text"],

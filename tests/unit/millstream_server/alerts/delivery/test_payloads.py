@@ -46,6 +46,7 @@ def test_log_text_has_no_effect_in_a_chat_or_through_alertmanager(text):
     for pattern in ("", text):
         sent = notification(line=text, summary=text, group={"path": text}, pattern=pattern)
         assert ACTIVE[text] not in slack.body(sent).decode()
+        assert json.loads(slack.body(sent))["text"].count("`") == 2
         assert ACTIVE[text] not in alertmanager.body([sent], TIME_MS).decode()
         assert ACTIVE[text] not in json.loads(webhook.body(sent))["summary"]
 
@@ -82,9 +83,10 @@ def test_a_chat_message_has_the_count_the_samples_and_the_link():
     assert attachment["title_link"] == notification().link
 
 
-def test_the_preview_of_a_chat_message_names_the_group():
+def test_the_headline_and_the_preview_of_a_chat_message_name_the_group():
     body = json.loads(slack.body(notification(group={"path": "/pay"})))
     assert body["attachments"][0]["fallback"] == "Firing: errors (/pay)"
+    assert body["text"] == "Firing: errors (`/pay`)"
 
 
 def test_long_texts_fit_into_a_discord_embed_and_keep_their_end():
