@@ -5,21 +5,24 @@ import asyncio
 from msgspec.structs import replace
 
 from millstream.v1 import alert_service_pb2 as pb
+from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import Rule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.logs.queries.context import SearchContext
+from millstream_server.logs.queries.service import Searches
 from millstream_server.logs.queries.standing.service import past_series
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 
 _USUAL_WINDOWS = 20_000
 _WINDOWS_MAX = 216_000
 _SLICE_S = 0.002
 _STEPS_PER_WINDOW = 60
 _FIRINGS_MAX = 1000
+_FIRST_LINE_SEARCHES_MAX = 5
 _RECENT_MS, _RECENT_STEP_MS = 900_000, 60_000
 
 
@@ -30,6 +33,9 @@ async def backtest(
     the interval of live evaluation. Raises ServiceError."""
     rule = rule_of(AlertRuleRecord(rule=definition, updated_ms=period.start))
     step_ms = _step_ms(rule, period)
+    if rule.kind == "silence":
+        start_ms = await _start_of_lines(context, rule, period, caller)
+        rule, period = replace(rule, updated_ms=start_ms), range(start_ms, period.stop, period.step)
     machine = RuleMachine(initial_state(rule), period.step, past_step_ms=step_ms)
     # The last window includes the newest lines, but the future must not look like silence.
     last_ms = period.stop - period.stop % step_ms
@@ -65,6 +71,26 @@ async def likely_mistakes(
         series.reader.diagnosis.conclude(is_complete=False)
     about_query = (text for text in series.warnings if text not in series.topic_warnings)
     return list(filter(series.shows_mistake, about_query))
+
+
+async def _start_of_lines(context: SearchContext, rule: Rule, period: range, caller: Caller) -> int:
+    """Return the time of the first line of the rule's topics, because the time before it is no
+    silence. Return the period's start unless that line is known to lie within the period."""
+    first_ms = period.stop
+    # Imported lines are out of order, so only a search without a hit proves that none is older.
+    for _ in range(_FIRST_LINE_SEARCHES_MAX):
+        request = SearchRequest(topics=rule.topics, until=format_timestamp(first_ms), limit=1)
+        try:
+            responses = [response async for response in Searches(context).run(request, caller)]
+        except ServiceError:  # The test itself reports the problem.
+            break
+        hits = [hit for response in responses for hit in response.hits]
+        if not hits:
+            is_known = first_ms < period.stop and not responses[-1].progress.failures
+            return first_ms if is_known else period.start
+        if (first_ms := hits[0].record.timestamp_ms) <= period.start:
+            break
+    return period.start
 
 
 def _step_ms(rule: Rule, period: range) -> int:

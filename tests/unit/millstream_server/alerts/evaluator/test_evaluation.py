@@ -169,6 +169,15 @@ def test_a_backtest_finds_the_firings_of_every_kind(site):
         site.admin.test_alert(site.rule("past", above=0, window_ms=1000), since="300d")
 
 
+def test_a_silence_backtest_begins_with_the_first_line_of_the_topics(site):
+    first_ms = now_ms() - 3 * HOUR_MS
+    site.log(first_ms + HOUR_MS, service="shop")
+    site.log(first_ms, service="imported")
+    result = site.admin.test_alert(site.rule("past", "service=shop", kind="silence"), since="6h")
+    assert result.since_ms == first_ms
+    assert [(firing.since_ms - first_ms) // HOUR_MS for firing in result.firings] == [0, 1]
+
+
 def test_a_successor_repeats_a_delivery_reports_a_stall_and_replays_it(monkeypatch):
     with Cluster(3, alerts_interval_ms=250) as cluster, site_on(cluster) as site:
         site.admin.alter_configs({site.topic: {"min.insync.replicas": "1"}})
