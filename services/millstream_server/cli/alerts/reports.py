@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
+from millstream_server.cli.invocation.wrapping import wrapped_for
 from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
@@ -40,7 +41,7 @@ def note_changes(invocation: Invocation, changes: Sequence["AlertChange"]) -> No
         else:
             invocation.output.note(f"{item} {change.action}")
         for warning in change.warnings:
-            invocation.output.warn(f"warning: {item}: {warning}")
+            _warn(invocation.output, f"warning: {item}: {warning}")
 
 
 def show_changes(invocation: Invocation, changes: Sequence["AlertChange"]) -> None:
@@ -58,7 +59,7 @@ def show_alerts(output: Output, alerts: Sequence["AlertInfo"]) -> None:
         for problem in filter(None, (alert.error, alert.delivery_error, *alert.warnings)):
             affected.setdefault(problem, []).append(alert.name)
     for problem, names in affected.items():
-        output.warn(visible(f"{', '.join(names)}: {problem}"))
+        _warn(output, f"{', '.join(names)}: {problem}")
 
 
 def show_alert(output: Output, alert: "AlertInfo") -> None:
@@ -68,7 +69,8 @@ def show_alert(output: Output, alert: "AlertInfo") -> None:
         return
     for name, text in (*_facts(alert).items(), *(("warning", text) for text in alert.warnings)):
         if text:
-            output.line(f"{name.capitalize() + ':':13} {visible(' '.join(text.splitlines()))}")
+            line = f"{name.capitalize() + ':':13} {visible(' '.join(text.splitlines()))}"
+            output.line(line if name == "query" else wrapped_for(output.stdout, line))
     if any(firing.group for firing in alert.firing):
         output.line("")
         output.show(None, _firings(alert.firing, alert.firing_total, [_VALUE]))
@@ -80,14 +82,14 @@ def show_backtest(output: Output, result: "AlertBacktest") -> None:
         total = result.firings_total
         outcome = f"have fired {counted(total, 'time')}" if total else "not have fired"
         period = f"{describe_time(result.since_ms)} and {describe_time(result.until_ms)}"
-        output.line(f"The rule would {outcome} between {period}.")
+        output.line(wrapped_for(output.stdout, f"The rule would {outcome} between {period}."))
         if result.peak_value is not None:
             output.line(f"The highest value was {_number(result.peak_value)}.")
     columns = [Column("for", "for"), Column("peak", "value", right=True)]
     tables = [_firings(result.firings, result.firings_total, columns)] if result.firings else []
     output.show(document(result), *tables)
     for warning in result.warnings:
-        output.warn(visible(f"warning: {warning}"))
+        _warn(output, f"warning: {warning}")
 
 
 def show_events(output: Output, events: Sequence["AlertEvent"]) -> None:
@@ -106,6 +108,10 @@ def show_events(output: Output, events: Sequence["AlertEvent"]) -> None:
         for event in events
     ]
     output.show(document(events), Table(_EVENT_COLUMNS, rows, empty="No events."))
+
+
+def _warn(output: Output, text: str) -> None:
+    output.warn(wrapped_for(output.stderr, visible(text)))
 
 
 def _facts(alert: "AlertInfo") -> dict[str, str]:

@@ -32,7 +32,9 @@ def list_destinations(invocation: Invocation) -> None:
             for destination in admin.list_alert_destinations()
         ]
     empty = "No destinations. `millstream alert destination create` creates one."
-    invocation.output.show(rows, Table(_COLUMNS, rows, empty=empty))
+    # A table wraps its cells at spaces.
+    spaced = [row | {"rules": ", ".join(row["rules"])} for row in rows]
+    invocation.output.show(rows, Table(_COLUMNS, spaced, empty=empty))
 
 
 def create(

@@ -9,6 +9,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, TextIO
 
 from millstream_server.cli.invocation.output import Output
+from millstream_server.cli.invocation.wrapping import terminal_width, wrapped_for
 from millstream_server.cli.logs.rendering.notes import progress_row
 from millstream_server.cli.logs.rendering.terminal_text import DIM, YELLOW, Fragment, painted
 from millstream_server.runtime.text.control_characters import visible
@@ -18,8 +19,6 @@ if TYPE_CHECKING:
 
 # A search that finishes within this time shows no progress bar.
 _PROGRESS_DELAY_S = 0.5
-_WIDTH_DEFAULT = 80
-_WIDTH_UNLIMITED = 1 << 30
 _ERASE_ROW = "\r\x1b[K"
 
 
@@ -39,12 +38,12 @@ class Screen:
     @property
     def width(self) -> int:
         """The current width of stdout. Rows are not wrapped in a pipe or a file."""
-        return _width(self._output.stdout)
+        return terminal_width(self._output.stdout)
 
     @property
     def error_width(self) -> int:
         """The current width of stderr."""
-        return _width(self._output.stderr)
+        return terminal_width(self._output.stderr)
 
     def write(self, data: bytes) -> None:
         """Write bytes to stdout immediately."""
@@ -105,15 +104,10 @@ class Screen:
     def _print(self, text: str, style: str) -> None:
         self.erase_progress()
         stderr = self._output.stderr
-        line = painted([Fragment(visible(text), style)], self._output.color and _is_capable(stderr))
+        text = wrapped_for(stderr, visible(text))
+        line = painted([Fragment(text, style)], self._output.color and _is_capable(stderr))
         print(line, file=stderr, flush=True)
 
 
 def _is_capable(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
-
-
-def _width(stream: TextIO) -> int:
-    if not stream.isatty():
-        return _WIDTH_UNLIMITED
-    return os.get_terminal_size(stream.fileno()).columns or _WIDTH_DEFAULT

@@ -2,12 +2,15 @@
 
 import io
 import json
+import pty
+import termios
 from typing import Any
 
 import pytest
 import yaml
 
 from millstream_server.cli.invocation.output import Column, Output, Table
+from millstream_server.cli.invocation.wrapping import wrapped_for
 
 COLUMNS = (
     Column("name", "name"),
@@ -108,3 +111,15 @@ def test_without_a_terminal_there_is_no_progress_bar():
         progress.advance()
         progress.set(5)
     assert on_stderr(made) == ""
+
+
+@pytest.mark.parametrize(
+    "piece", ["p95(duration_ms).", "`alert list`", 'a="b c d e"', "2026-01-31 12:00", "x" * 40]
+)
+def test_a_note_wraps_only_on_a_terminal_and_keeps_words_commands_and_times_whole(piece):
+    text = f"The rule's note has {piece}"
+    assert wrapped_for(io.StringIO(), text) == text
+    reading, writing = pty.openpty()
+    termios.tcsetwinsize(writing, (24, 30))
+    with open(reading), open(writing, "w") as terminal:
+        assert wrapped_for(terminal, text) == f"The rule's note has\n{piece}"

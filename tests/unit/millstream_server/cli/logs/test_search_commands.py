@@ -416,3 +416,9 @@ def test_tail_reports_that_new_lines_have_no_level(address):
             assert b"has a known level" in tail.stderr.readline()
         finally:
             tail.send_signal(signal.SIGTERM)
+
+
+def test_a_long_hint_fits_the_terminal(on_terminal):
+    _, shown = on_terminal("logs.a", f"{'x' * 80}=1")
+    assert "x" * 80 in shown
+    assert max(map(len, shown.splitlines())) <= 100
