@@ -1,6 +1,7 @@
 """Strictly parses the files that declare the contents of a cluster."""
 
-from typing import TypeVar
+import re
+from typing import Any, TypeVar, get_args
 
 import msgspec
 import yaml
@@ -9,6 +10,7 @@ from msgspec import Struct
 from millstream_server.cli.invocation.failures import UsageError
 
 _Content = TypeVar("_Content")
+_UNKNOWN_KEY = re.compile(r"Object contains unknown field `.*?`(?: - at `(.*)`)?")
 
 
 class Entry(Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
@@ -27,9 +29,26 @@ def parse_yaml(content: bytes, source: str, kind: type[_Content]) -> _Content:
         problem = ", ".join(filter(None, (error.context, error.problem)))
         raise UsageError(f"{source}{line}: {problem}") from None
     except (yaml.YAMLError, msgspec.DecodeError) as error:
-        raise UsageError(f"{source}: {str(error).splitlines()[0]}") from None
+        problem = str(error).splitlines()[0]
+        if unknown := _UNKNOWN_KEY.fullmatch(problem):
+            problem += f"; the valid keys are {', '.join(_keys_at(kind, unknown[1] or ''))}"
+        raise UsageError(f"{source}: {problem}") from None
     _check_unique_keys(root, source)
     return parsed
+
+
+def _keys_at(kind: Any, path: str) -> list[str]:
+    """Return the keys of the mapping at a path such as ``$.rules[0]``."""
+    for key in re.findall(r"\.(\w+)", path):
+        kind = _fields_in(kind).get(key)
+    return list(_fields_in(kind))
+
+
+def _fields_in(kind: Any) -> dict[str, Any]:
+    """Return the type of each key of an entry, which may be optional or in a list."""
+    if isinstance(kind, type) and issubclass(kind, Struct):
+        return {field.encode_name: field.type for field in msgspec.structs.fields(kind)}
+    return next(filter(None, map(_fields_in, get_args(kind))), {})
 
 
 def _check_unique_keys(node: yaml.Node | None, source: str) -> None:

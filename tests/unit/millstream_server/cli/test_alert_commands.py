@@ -170,6 +170,8 @@ def test_a_file_is_applied_once_and_prunes_only_its_own_rules(run, admin):
     [
         (FILE + "- {name: a, topics: b, above: 1, query: '('}", "rule a: query: "),
         (FILE + "- {name: a, topics: b, abov: 1}", "unknown field `abov`"),
+        (FILE + "- {name: a, topics: b, new_pattern: true}", "above, silence, newPattern, within"),
+        ("rule: []", "the valid keys are source, destinations, rules"),
         (FILE + "- {name: a, topics: b}", "exactly one of above"),
         (FILE + "- {name: a, topics: b, above: 1, to: '$URL'}", "the name of a destination"),
         (FILE + QUIET * 2, "declared 2 times"),
@@ -188,6 +190,8 @@ def test_a_file_with_one_mistake_changes_nothing(run, admin, text, message):
 def test_the_file_of_a_cluster_creates_topics_before_its_rules(run, admin):
     text = "topics: [{name: fresh}]\nalerts: {rules: [{name: a, topics: fresh, above: 1}]}"
     assert "no topic" not in run("apply FILE", text, group="cluster")
+    misspelt = text.replace("above", "abov")
+    assert "keys are name, topics" in run("apply FILE", misspelt, succeeds=False, group="cluster")
     assert "rule a deleted" in run("apply FILE", "alerts: {prune: true}", group="cluster")
 
 
