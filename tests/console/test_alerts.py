@@ -64,7 +64,7 @@ def admin(secured, webhook):
         admin.apply_alerts([rule], [AlertDestination("team", "webhook", webhook.url)])
         for path in ("/pay", MARKUP):
             producer.send(TOPIC, json.dumps({"level": "error", "message": "Failed", "path": path}))
-        wait_until(lambda: len(webhook.requests) > 1)
+        wait_until(lambda: len({sent.body["id"] for sent in webhook.requests}) > 1)
         yield admin
 
 
@@ -85,7 +85,7 @@ def enter(page, secured):
 def test_a_firing_rule_shows_its_groups_and_failed_deliveries_and_leads_to_its_lines(page, enter):
     enter("alerts")
     for text in ("Firing", f"path={MARKUP}", "the HTTP status is 503"):
-        expect(rows(page, "rules").first).to_contain_text(text)
+        expect(rows(page, "rules").filter(has=link(page, "errors"))).to_contain_text(text)
     expect(page.get_by_role("img", name="need attention")).to_be_visible()
     link(page, "errors").click()
     expect(page.get_by_role("alert")).to_contain_text("the HTTP status is 503")

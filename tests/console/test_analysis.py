@@ -31,6 +31,7 @@ from tests.console.pages import (
     search,
     visit,
 )
+from tests.waiting import wait_until
 
 CALLS = "**/millstream.v1.SearchService/"
 MINUTE_MS = 60_000
@@ -162,9 +163,9 @@ def test_columns_wrapping_and_order_survive_a_reload(page):
     search(page, "disk")
     expect(lines(page)).to_have_count(3)
     is_clipped = "(text) => text.scrollWidth > text.clientWidth"
-    assert not messages(page).first.evaluate(is_clipped)
+    wait_until(lambda: not messages(page).first.evaluate(is_clipped))
     button(page, "Wrap").click()
-    assert messages(page).first.evaluate(is_clipped)
+    wait_until(lambda: messages(page).first.evaluate(is_clipped))
 
 
 def test_new_patterns_come_first_and_a_click_shows_exactly_their_lines(page):
@@ -379,8 +380,7 @@ def test_on_a_phone_the_lines_get_most_of_the_screen_and_topics_are_not_clipped(
 
     topics = field(page, "Topics")
     topics.fill(", ".join(f"logs.{name}" for name in SERVICES))
+    fits = "(box) => box.scrollWidth <= box.clientWidth && box.scrollHeight <= box.clientHeight"
     for width in (390, 1280):
         page.set_viewport_size(PHONE | {"width": width})
-        assert topics.evaluate(
-            "(box) => box.scrollWidth <= box.clientWidth && box.scrollHeight <= box.clientHeight"
-        )
+        wait_until(lambda: topics.evaluate(fits))

@@ -19,9 +19,10 @@ from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.alert_service_pb2_grpc import AlertServiceStub
 from millstream.v1.broker_service_pb2 import PublishRequest
 from millstream_protocol.errors import Reason
+from millstream_server.alerts.evaluator import publisher
 from tests.fakes.webhook import Webhook
 from tests.security.secured import acl, error_from, secure_settings, secured_cluster
-from tests.waiting import wait_until
+from tests.waiting import LIMIT_S, wait_until
 
 FAST = {"alerts.interval.ms": 200}
 OPEN, ALL_LOGS = ("READ", "topic:logs.open"), ("READ", "topic:logs.*")
@@ -141,7 +142,8 @@ def test_an_administrator_without_read_cannot_see_or_redirect_results(user, root
     operator.mute_alert("roots", 1000)
 
 
-def test_only_administrators_add_destinations_and_only_readers_use_them(user, root):
+def test_only_administrators_add_destinations_and_only_readers_use_them(user, root, monkeypatch):
+    monkeypatch.setattr(publisher, "_SAMPLES_S", LIMIT_S)
     reader, shipper = user("reader", OPEN), user("shipper", ("WRITE", "topic:logs.*"))
     notifying = replace(rule("notifying"), destinations="team")
     with Webhook() as webhook:

@@ -75,8 +75,15 @@ def test_the_deadline_covers_a_response_that_trickles(server):
 
 
 def test_the_deadline_covers_a_name_lookup(server, monkeypatch):
-    released = threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: released.wait())
+    released, look_up = threading.Event(), socket.getaddrinfo
+
+    def look_up_slowly(host, port, *more, **options):
+        if port == server.server_port:  # Other threads of the process may look up names too.
+            released.wait()
+            raise socket.gaierror
+        return look_up(host, port, *more, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up_slowly)
     try:
         assert "within 0.2 s" in reason_of(f"http://localhost:{server.server_port}", timeout_s=0.2)
     finally:

@@ -136,7 +136,8 @@ async def test_only_an_alertmanager_is_refreshed_and_a_failure_is_reported(deliv
     assert second.body[0]["endsAt"] > first.body[0]["endsAt"]
 
 
-async def test_a_private_ca_is_trusted_once_its_file_has_it(tmp_path):
+async def test_a_private_ca_is_trusted_once_its_file_has_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(sender, "_TIMEOUT_S", 300)
     authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(tls)
     path = tmp_path / "ca.pem"

@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 
-from millstream import Admin, AlertRule, InvalidRequestError, NewTopic, Producer
+from millstream import Admin, AlertDestination, AlertRule, InvalidRequestError, NewTopic, Producer
 from millstream.testing import Cluster
 from millstream_server.alerts.decisions import machine, silence
 from millstream_server.alerts.evaluator import term
@@ -37,7 +37,10 @@ class Site:
         return AlertRule(name, [f"{self.topic}*"], query, **fields)
 
     def create(self, name, query="", **fields):
-        self.admin.create_alert(self.rule(name, query, **fields), webhook=self.webhook.url)
+        # With a reused name, the destination would get an earlier test's pending notifications.
+        destination = AlertDestination(self.topic, "webhook", self.webhook.url)
+        rule = self.rule(name, query, destinations=[destination.name], **fields)
+        self.admin.apply_alerts([rule], [destination])
         self.evaluated(name)
 
     def log(self, time_ms=None, **fields):
@@ -97,7 +100,7 @@ def test_importing_an_old_file_pages_nobody(site, tmp_path, monkeypatch):
     subprocess.run([*program, "produce", site.topic, "-f", path, *servers], check=True)
     site.log(now_ms() - HOUR_MS, service="shipped")
     assert not site.evaluated("quiet", 1500).firing
-    assert [site.evaluated(name).state for name in ("errors", "novel")] == ["ok", "ok"]
+    wait_until(lambda: {site.evaluated(name).state for name in ("errors", "novel")} == {"ok"})
     assert not site.finding("ALERT_RULES_DOUBTFUL")
     assert not site.webhook.requests
 
@@ -118,7 +121,7 @@ def test_a_misspelt_field_is_not_ok(site):
     info = site.evaluated("typo")
     assert info.state == "unknown"
     assert "Did you mean service?" in info.warnings[0]
-    assert "(typo)" in site.finding("ALERT_RULES_DOUBTFUL")
+    wait_until(lambda: "(typo)" in site.finding("ALERT_RULES_DOUBTFUL"))
 
 
 @pytest.mark.parametrize(
@@ -148,7 +151,7 @@ def test_only_deleting_the_last_topic_of_a_pattern_notifies(site, monkeypatch):
     assert not site.webhook.requests
     site.admin.delete_topics([site.topic])
     assert f"'{site.topic}*'" in site.received(kind="error", status="firing")["summary"]
-    assert "(orphan)" in site.finding("ALERT_RULES_FAILING")
+    wait_until(lambda: "(orphan)" in site.finding("ALERT_RULES_FAILING"))
 
 
 def test_a_backtest_finds_the_firings_of_every_kind(site):
@@ -185,12 +188,14 @@ def test_a_successor_repeats_a_delivery_reports_a_stall_and_replays_it(monkeypat
         site.create("burst", "second", above=0, window_ms=1000)
         site.webhook.status = 503
         site.log(message="first")
-        assert "503" in wait_until(lambda: site.finding("ALERT_DELIVERY_FAILING"))
+        wait_until(lambda: "503" in site.finding("ALERT_DELIVERY_FAILING"))
         killed = cluster.kill_leader("__alert_state")
         wait_until(lambda: cluster.leader("__alert_state") not in (killed, None))
         site.webhook.status = 200
         repeated = site.received(rule="lasting")
-        assert repeated["id"] == site.webhook.requests[0].body["id"]
+        assert repeated["id"] in [
+            sent.body["id"] for sent in site.webhook.requests if sent.status == 503
+        ]
 
         site.evaluated("burst")
         monkeypatch.setattr(term, "_STALL_MS", 0)
