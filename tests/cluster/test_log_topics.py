@@ -186,5 +186,5 @@ def test_a_broker_or_leader_of_0_3_0_is_reported_as_too_old(tmp_path, capfd):
             rule = {"name": "a", "topics": ["logs"], "kind": "ALERT_KIND_THRESHOLD"}
             error = refused_curl(broker.address, "AlertService/ApplyAlerts", {"rules": [rule]})
             assert "upgrade all nodes" in error
-            tested = curl(broker.address, "AlertService/TestAlertRule", {"rule": rule})
-            assert re.search("is incomplete.*0.3.0", str(tested["warnings"]))
+            [tested] = curl(broker.address, "AlertService/TestAlertRule", {"rule": rule})
+            assert re.search("is incomplete.*leader must be upgraded", str(tested["warnings"]))

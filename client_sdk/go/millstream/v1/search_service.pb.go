@@ -1132,8 +1132,8 @@ type SearchProgress struct {
 	Warnings []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`.
 	Cut *SearchCut `protobuf:"bytes,15,opt,name=cut,proto3" json:"cut,omitempty"`
-	// True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
-	// after it.
+	// True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
+	// and misread `@pattern` and `===` in a query.
 	SupportsStatistics bool `protobuf:"varint,16,opt,name=supports_statistics,json=supportsStatistics,proto3" json:"supports_statistics,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

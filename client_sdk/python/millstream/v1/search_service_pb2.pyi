@@ -707,8 +707,8 @@ class SearchProgress(_message.Message):
     until_ms: _builtins.int
     """`SearchRequest.until` as milliseconds since 1970 UTC."""
     supports_statistics: _builtins.bool
-    """True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
-    after it.
+    """True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
+    and misread `@pattern` and `===` in a query.
     """
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:

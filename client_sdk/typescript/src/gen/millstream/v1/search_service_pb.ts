@@ -813,8 +813,8 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   cut?: SearchCut;
 
   /**
-   * True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
-   * after it.
+   * True in every response, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields after it,
+   * and misread `@pattern` and `===` in a query.
    *
    * @generated from field: bool supports_statistics = 16;
    */
