@@ -17,7 +17,7 @@ from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.publisher import Publisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.owners import owner_caller
-from millstream_server.alerts.serving.permissions import Permissions
+from millstream_server.alerts.permissions import Permissions
 from millstream_server.alerts.storage.ledger import Ledger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.logs.queries.standing.service import StandingQueries

@@ -12,7 +12,7 @@ from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.evaluator.evaluation import Evaluation
-from millstream_server.alerts.serving.permissions import Permissions
+from millstream_server.alerts.permissions import Permissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
