@@ -310,8 +310,8 @@ class NodeConfig(BaseModel):
     offsets_topic_replication_factor: int = _key(
         "offsets.topic.replication.factor",
         0,
-        "Replication factor of internal topics, such as __consumer_offsets. 0: three, or the number "
-        "of brokers if there are fewer.",
+        "Replication factor of internal topics, such as __consumer_offsets. 0: three, or the "
+        "number of brokers if there are fewer.",
         ge=0,
         le=1000,
     )
