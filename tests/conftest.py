@@ -1,17 +1,21 @@
-"""Fixtures that several test folders use."""
+"""Keeps a test's logging configuration from reaching later tests.
+
+A ``Cluster`` lowers its logging only if structlog is unconfigured, and capturing logs leaves it
+configured. The nodes of later tests would then log into the output of their commands.
+"""
 
 import pytest
 import structlog
 
 
-def _restore_logging():
-    """A ``Cluster`` lowers its logging only if structlog is unconfigured, and capturing logs leaves
-    it configured. The nodes of later tests would then log into the output of their commands."""
+@pytest.fixture(scope="module", autouse=True)
+def logging_of_module():
+    structlog.reset_defaults()
+
+
+@pytest.fixture(autouse=True)
+def logging_of_test():
     was_configured = structlog.is_configured()
     yield
     if not was_configured:
         structlog.reset_defaults()
-
-
-logging_of_module = pytest.fixture(_restore_logging, scope="module", autouse=True)
-logging_of_test = pytest.fixture(_restore_logging, autouse=True)
