@@ -5,9 +5,9 @@ The two hot streams avoid the generated messages: `Produce` requests keep their 
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager
-from typing import Any
+from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -43,6 +43,8 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service, Stream
 from millstream_server.runtime.rpc.table import CallTable
+
+_Response = TypeVar("_Response")
 
 
 def parse_produce_request(data: bytes) -> tuple[int, Any]:
@@ -109,36 +111,27 @@ class BrokerServicer:
             async for response in self._subscribing.subscribe(request, caller):
                 yield response
 
-    async def search(
+    def search(
         self, request: search_pb.SearchRequest, caller: Caller
     ) -> AsyncIterator[search_pb.SearchResponse]:
         """Yield the records that match a query."""
-        with self._open_stream("search"):
-            async with aclosing(self._searches.search(request, caller)) as responses:
-                async for response in responses:
-                    yield response
+        return self._search_stream(self._searches.search(request, caller))
 
-    async def list_fields(
+    def list_fields(
         self, request: ListFieldsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListFieldsResponse]:
         """Yield the fields of the records that match a query."""
         from millstream_server.logs.queries.fields.call import list_fields
 
-        with self._open_stream("search"):
-            async with aclosing(list_fields(self._searches, request, caller)) as responses:
-                async for response in responses:
-                    yield response
+        return self._search_stream(list_fields(self._searches, request, caller))
 
-    async def list_patterns(
+    def list_patterns(
         self, request: ListPatternsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListPatternsResponse]:
         """Yield the patterns of the records that match a query."""
         from millstream_server.logs.queries.patterns.call import list_patterns
 
-        with self._open_stream("search"):
-            async with aclosing(list_patterns(self._searches, request, caller)) as responses:
-                async for response in responses:
-                    yield response
+        return self._search_stream(list_patterns(self._searches, request, caller))
 
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""
@@ -161,6 +154,14 @@ class BrokerServicer:
     ) -> pb.DescribeLogDirsResponse:
         """Return the disk usage of this broker's replicas."""
         return await describe_log_dirs(self._replicas, self._path, request, caller.access)
+
+    async def _search_stream(
+        self, responses: AsyncGenerator[_Response, None]
+    ) -> AsyncIterator[_Response]:
+        with self._open_stream("search"):
+            async with aclosing(responses):
+                async for response in responses:
+                    yield response
 
     @contextmanager
     def _open_stream(self, api: str) -> Iterator[None]:

@@ -36,12 +36,11 @@ class Searches:
         self._running = 0
 
     async def search(
-        self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
+        self, request: pb.SearchRequest, caller: Caller
     ) -> AsyncGenerator[pb.SearchResponse, None]:
-        """Yield the responses of a search. With an aggregation, the request must have an empty
-        ``count``, and the responses only report progress. Raises ServiceError."""
+        """Yield the responses of a search. Raises ServiceError."""
         with self.admitted():
-            async with contextlib.aclosing(self.run(request, caller, aggregation)) as responses:
+            async with contextlib.aclosing(self.run(request, caller)) as responses:
                 async for response in responses:
                     yield response
 
@@ -64,7 +63,8 @@ class Searches:
     async def run(
         self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
     ) -> AsyncGenerator[pb.SearchResponse, None]:
-        """Like ``search``, for a call that has been admitted."""
+        """Like ``search``, for a call that has been admitted. With an aggregation, the request must
+        have an empty ``count``, and the responses only report progress."""
         context = self._context
         scope = Scope(request.topics, context.log_topics, caller.access)
         hints = check_query(request.query)

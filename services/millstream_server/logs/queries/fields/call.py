@@ -34,22 +34,23 @@ async def list_fields(
         count=pb.SearchCounting(),
     )
     listed_lines, progress = 0, pb.SearchProgress()
-    for with_prefixes in (False, True):
-        totals = FieldTotals(request, with_prefixes=with_prefixes)
-        async with aclosing(searches.search(search, caller, totals)) as responses:
-            async for response in responses:
-                if totals.needs_prefixes:
-                    break
-                progress = response.progress
-                has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
-                if request.provisional and has_grown and progress.bytes_remaining:
-                    listed_lines = totals.total_lines
-                    yield await _with_list(totals, progress, provisional=True)
-                else:
-                    yield pb.ListFieldsResponse(progress=progress)
-        if not totals.needs_prefixes:
-            break
-    yield await _with_list(totals, progress, provisional=False)
+    with searches.admitted():
+        for with_prefixes in (False, True):
+            totals = FieldTotals(request, with_prefixes=with_prefixes)
+            async with aclosing(searches.run(search, caller, totals)) as responses:
+                async for response in responses:
+                    if totals.needs_prefixes:
+                        break
+                    progress = response.progress
+                    has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
+                    if request.provisional and has_grown and progress.bytes_remaining:
+                        listed_lines = totals.total_lines
+                        yield await _with_list(totals, progress, provisional=True)
+                    else:
+                        yield pb.ListFieldsResponse(progress=progress)
+            if not totals.needs_prefixes:
+                break
+        yield await _with_list(totals, progress, provisional=False)
 
 
 async def _with_list(
