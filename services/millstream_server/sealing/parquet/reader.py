@@ -2,7 +2,7 @@
 
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from functools import cached_property
 from io import RawIOBase
 from operator import attrgetter
@@ -15,6 +15,7 @@ from millstream_server.sealing.parquet.footer import group_entries
 from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
 from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows.schema import Rows
+from millstream_server.storage.sealed.cached import Range, require
 from millstream_server.storage.sealed.manifest import (
     CHUNK,
     MAGIC,
@@ -92,7 +93,8 @@ class ReadCache:
 
 
 class SealedFile:
-    """The Parquet file of a sealed segment. Reads raise CorruptFileError and OSError."""
+    """The Parquet file of a sealed segment. Reads raise CorruptFileError and OSError, or for an
+    archived file NotCachedError."""
 
     def __init__(self, file: RangeReader, cache: ReadCache | None = None) -> None:
         """Read the manifest, unless it is cached. The caller closes the file. Also raises
@@ -131,10 +133,9 @@ class SealedFile:
 
     def read_groups(self, groups: Sequence[int], names: Collection[str]) -> Rows:
         """Like ``read``, for one or more row groups, whose rows are concatenated."""
+        self.require(groups, names)
         footer = self._footer()
-        used = {name for group in groups for name in self.groups[group].used_columns}
-        needed = sorted(stored_names(names, used))
-        leaves = sorted(leaf for name in needed for leaf in footer.leaves[name])
+        needed, leaves = self._stored_columns(footer, groups, names)
         try:
             for group in groups:
                 footer.source.chunks |= read_chunks(self._file, self.groups[group], leaves)
@@ -143,6 +144,18 @@ class SealedFile:
             footer.source.chunks = {}
         stored = {name: _whole(table[name]) for name in needed}
         return {name: from_stored(name, stored) for name in names}
+
+    def require(self, groups: Sequence[int], names: Collection[str]) -> None:
+        """Raise one NotCachedError for all that ``read_groups`` would miss in an archived file."""
+        require(self._file, self.chunk_ranges(groups, names), is_index=False)
+
+    def chunk_ranges(self, groups: Sequence[int], names: Collection[str]) -> Iterator[Range]:
+        """Yield the ranges that ``read_groups`` reads."""
+        _, leaves = self._stored_columns(self._footer(), groups, names)
+        for group in groups:
+            positions = self.groups[group].chunk_positions
+            for leaf in leaves:
+                yield positions[leaf], positions[leaf + 1] - positions[leaf]
 
     def read_cached(self, group: int, names: tuple[str, ...]) -> Rows:
         """Like ``read``, for rows that are likely to be read again soon."""
@@ -161,6 +174,14 @@ class SealedFile:
         """Verify and return all bytes of a row group."""
         leaves = range(len(self.groups[group].chunks) // CHUNK.size)
         return b"".join(read_chunks(self._file, self.groups[group], leaves).values())
+
+    def _stored_columns(
+        self, footer: _Footer, groups: Sequence[int], names: Collection[str]
+    ) -> tuple[list[str], list[int]]:
+        """Return the stored columns that hold some columns, and the numbers of their chunks."""
+        used = {name for group in groups for name in self.groups[group].used_columns}
+        needed = sorted(stored_names(names, used))
+        return needed, sorted(leaf for name in needed for leaf in footer.leaves[name])
 
     def _footer(self) -> _Footer:
         """Parse the footer on demand, because the index lets most searches skip most files."""

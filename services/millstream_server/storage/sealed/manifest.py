@@ -67,6 +67,12 @@ class RowGroup(Struct, frozen=True):
     chunks: bytes = b""
 
     @property
+    def chunk_positions(self) -> list[int]:
+        """The position of each column chunk, followed by the end of the last."""
+        lengths = (length for length, _ in CHUNK.iter_unpack(self.chunks))
+        return [*accumulate(lengths, initial=self.position)]
+
+    @property
     def has_keys(self) -> bool:
         """True if any row has a key."""
         return "key" in self.used_columns or "key_bytes" in self.used_columns
