@@ -1,0 +1,39 @@
+"""The progress of archiving, for metrics and health. A broker without an archive has none."""
+
+from collections.abc import Awaitable, Callable
+
+from msgspec import Struct
+
+from millstream_server.storage.model.log_key import LogKey
+
+
+class ArchiveStatus(Struct, frozen=True):
+    """The state of a tiered partition that this broker leads."""
+
+    # The size of each tier. A record may be in both.
+    archived_bytes: int = 0
+    local_bytes: int = 0
+    archived_end_offset: int = 0
+    # The disk space of the records that are not archived, sealed or not, and the age of the oldest.
+    backlog_bytes: int = 0
+    backlog_ms: int = 0
+    # For how long the oldest pending upload has been due. It is 0 while uploads are paused.
+    overdue_ms: int = 0
+    is_paused: bool = False
+    # Why the last attempt failed. It is empty after a success.
+    error: str = ""
+    # Why archiving is stopped until an operator resumes it.
+    conflict: str = ""
+
+
+class ArchiveProgress:
+    """The archiver writes these attributes, and any thread may read them."""
+
+    def __init__(self) -> None:
+        # The dictionary is replaced, never changed.
+        self.partitions: dict[LogKey, ArchiveStatus] = {}
+        # Why the objects of a deleted topic cannot be removed.
+        self.cleanup_error = ""
+        self.uploaded_bytes = self.uploaded_segments = self.deleted_objects = self.failures = 0
+        # ``Archiver.resume``, if the broker has an archive.
+        self.resume: Callable[[LogKey], Awaitable[str]] | None = None
