@@ -4,6 +4,7 @@ import asyncio
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
+from millstream_server.broker.replicas.archive_status import ArchiveProgress
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.conversions import Conversions
@@ -55,6 +56,7 @@ class BrokerContext:
         self.rewrites = rewrites
         self.seal_backlog = SealBacklog(config.seal_ms)
         self.lasting_backlog = LastingBacklog()
+        self.archiving = ArchiveProgress()
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``
