@@ -7,9 +7,9 @@ from weakref import WeakKeyDictionary, WeakSet
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.sealing.rules import ample_bytes, free_bytes_min
-from millstream_server.broker.maintenance.writer_jobs import run_on_writer
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.runtime.system.worker_pool import CANCELLED_S
 from millstream_server.storage.log.log import Log
