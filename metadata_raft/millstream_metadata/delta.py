@@ -40,6 +40,8 @@ class Delta(Struct, frozen=True):
     removed_topics: tuple[TopicState, ...] = ()
     # (topic id, number) of partitions added or changed.
     changed_partitions: frozenset[tuple[bytes, int]] = frozenset()
+    # (topic id, number) of partitions with a new archive pointer, which is not part of the topic.
+    changed_pointers: frozenset[tuple[bytes, int]] = frozenset()
     # Shards that were added or got another owner.
     changed_shards: frozenset[int] = frozenset()
     # Another controller was elected.
@@ -63,7 +65,7 @@ class Delta(Struct, frozen=True):
 
     @property
     def empty(self) -> bool:
-        """True if nothing changed that nodes act on."""
+        """True if nothing changed that nodes act on, apart from the archive."""
         return not (
             self.changed_node_ids
             or self.removed_nodes
@@ -96,6 +98,11 @@ def delta_between(previous: Image, image: Image, *, reset: bool = True) -> Delta
             topic for topic_id, topic in previous.topics.items() if topic_id not in image.topics
         ),
         changed_partitions=frozenset(_changed_partitions(previous, image)),
+        changed_pointers=frozenset(
+            key
+            for key, pointer in image.archive.pointers.items()
+            if previous.archive.pointers.get(key) != pointer
+        ),
         changed_shards=frozenset(
             lease.shard
             for lease in image.shards

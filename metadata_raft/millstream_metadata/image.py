@@ -15,6 +15,7 @@ from zlib import crc32
 from msgspec import Struct, field
 from msgspec.structs import astuple
 
+from millstream_metadata.archive import ArchiveState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION, TRANSACTIONS_VERSION
@@ -354,6 +355,7 @@ class Image(Struct, frozen=True, dict=True):
     security: SecurityState = field(default_factory=SecurityState)
     retention: DefaultRetention = field(default_factory=DefaultRetention)
     catalog: Catalog = field(default_factory=Catalog)
+    archive: ArchiveState = field(default_factory=ArchiveState)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

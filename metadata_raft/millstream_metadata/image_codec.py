@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
+from millstream_metadata.archive import ArchiveState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import (
     DefaultRetention,
@@ -78,6 +79,7 @@ def encode_image(image: Image) -> bytes:
             report_record(*item) for item in sorted(image.retention.reports.items())
         ],
         catalog=image.catalog.snapshot() if image.catalog.revision else None,
+        archive=image.archive.record() if image.archive.archive_id else None,
     )
     marker = _MARKER if image.metadata_version > FIRST_VERSION else b""
     pieces = [marker, head.SerializeToString(deterministic=True)]
@@ -116,6 +118,7 @@ def decode_image(data: bytes) -> Image:
             {record.node_id: report_of(record) for record in snapshot.retention_reports},
         ),
         catalog=Catalog().changed(snapshot.catalog),
+        archive=ArchiveState.of(snapshot.archive),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

@@ -16,6 +16,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   cursors that order the lines of one millisecond by their own times, and sealed segments.
 - Version 7 (release 0.4.0) adds alert rules, their destinations and saved searches, with the
   command ``ChangeCatalog`` and the topics ``__alert_state`` and ``__alert_history``.
+- Version 8 (release 0.4.0) adds the archive: its id, the pointers to the partitions' manifests, and
+  the tombstones of deleted topics.
 """
 
 from collections.abc import Mapping
@@ -40,8 +42,10 @@ FINE_ORDER_VERSION = 6
 SEALING_VERSION = 6
 #: The version that stores alert rules, their destinations and saved searches.
 ALERTS_VERSION = 7
+#: The version from which brokers use an archive.
+ARCHIVE_VERSION = 8
 #: The highest version that this software supports.
-LATEST_VERSION = 7
+LATEST_VERSION = 8
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -73,6 +77,9 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "report_retention": RETENTION_VERSION,
     "confirm_retention": RETENTION_VERSION,
     "change_catalog": ALERTS_VERSION,
+    "bind_archive": ARCHIVE_VERSION,
+    "commit_archive_pointers": ARCHIVE_VERSION,
+    "forget_deleted_topics": ARCHIVE_VERSION,
 }
 
 

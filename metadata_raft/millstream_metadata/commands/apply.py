@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 from msgspec.structs import replace
 
-from millstream_metadata.commands import nodes, partitions, topics
+from millstream_metadata.commands import archive, nodes, partitions, topics
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.default_retention import report_of, settings_of
 from millstream_metadata.delta import Delta
@@ -224,6 +224,9 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "report_retention": _report_retention,
     "confirm_retention": _confirm_retention,
     "change_catalog": _change_catalog,
+    "bind_archive": archive.apply_bind_archive,
+    "commit_archive_pointers": archive.apply_commit_pointers,
+    "forget_deleted_topics": archive.apply_forget_deleted_topics,
 }
 
 

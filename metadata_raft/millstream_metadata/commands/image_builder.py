@@ -6,11 +6,12 @@ they changed.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from msgspec.structs import replace
 
+from millstream_metadata.archive import ArchivePointer
 from millstream_metadata.delta import CLEAN, RECOVERED, UNCLEAN, Delta, LossyElection
 from millstream_metadata.image import (
     Image,
@@ -21,6 +22,7 @@ from millstream_metadata.image import (
     shape_of,
 )
 from millstream_metadata.image_codec import seal_partitions, sealed_topic
+from millstream_metadata.mappings import updated
 from millstream_metadata.partitions.placement import lease_shards
 from millstream_metadata.partitions.reassignments import carried_on
 
@@ -47,6 +49,7 @@ class ImageBuilder:
         self.security = base.security
         self.retention = base.retention
         self.catalog = base.catalog
+        self.archive = base.archive
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -59,6 +62,7 @@ class ImageBuilder:
         self._changed_nodes: set[int] = set()
         self._removed_nodes: list[NodeState] = []
         self._changed_partitions: set[tuple[bytes, int]] = set()
+        self._changed_pointers: set[tuple[bytes, int]] = set()
         self._removed_topics: list[TopicState] = []
         self._elections: Counter[str] = Counter()
         self._lossy_elections: list[LossyElection] = []
@@ -146,6 +150,11 @@ class ImageBuilder:
         partition has another leader."""
         self._put_partitions(topic_id, [partition], election)
 
+    def put_pointers(self, pointers: Mapping[tuple[bytes, int], ArchivePointer]) -> None:
+        """Add or replace the archive pointers of known partitions."""
+        self.archive = replace(self.archive, pointers=updated(self.archive.pointers, (), pointers))
+        self._changed_pointers.update(pointers)
+
     def change_partitions_of(self, node_id: int, change: PartitionChange) -> None:
         """Apply ``change`` to every partition with a replica on the node. It is called once for all
         partitions of the same shape (see ``shape_of``), so it must not use the number."""
@@ -219,6 +228,7 @@ class ImageBuilder:
             security=self.security,
             retention=self.retention,
             catalog=self.catalog,
+            archive=self.archive,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )
@@ -234,6 +244,7 @@ class ImageBuilder:
             changed_topic_ids=frozenset(self._changed_topics),
             removed_topics=tuple(self._removed_topics),
             changed_partitions=frozenset(self._changed_partitions),
+            changed_pointers=frozenset(self._changed_pointers),
             changed_shards=frozenset(
                 lease.shard
                 for lease in image.shards

@@ -1,6 +1,6 @@
 """Applies the commands about topics, for ``apply_entry``."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -14,6 +14,7 @@ from millstream_metadata.image import (
     TopicState,
 )
 from millstream_metadata.partitions import elections
+from millstream_metadata.topics import tiering
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -40,7 +41,7 @@ def apply_add_topic(builder: ImageBuilder, command: pb.AddTopic) -> None:
         name=command.name,
         topic_id=command.topic_id,
         internal=command.internal,
-        configs=dict(command.configs),
+        configs=_stored(builder, dict(command.configs)),
         partitions=(),
     )
     new = _new_partitions(builder, 0, command.assignments, command.min_isr, command.flush_mode)
@@ -50,8 +51,12 @@ def apply_add_topic(builder: ImageBuilder, command: pb.AddTopic) -> None:
 
 
 def apply_remove_topic(builder: ImageBuilder, command: pb.RemoveTopic) -> None:
-    """Remove a topic. The brokers then set its data aside."""
-    builder.remove_topic(_own_topic(builder, command.topic_id))
+    """Remove a topic. The brokers then set its data aside, and delete its archived objects."""
+    topic = _own_topic(builder, command.topic_id)
+    if tiering.was_ever_tiered(topic.configs):
+        count = len(builder.partitions(topic.topic_id))
+        builder.archive = builder.archive.without_topic(topic.topic_id, topic.name, count)
+    builder.remove_topic(topic)
 
 
 def apply_add_partitions(builder: ImageBuilder, command: pb.AddPartitions) -> None:
@@ -79,7 +84,10 @@ def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicCon
     _check_settings(command.min_isr, command.flush_mode)
     configs = {key: value for key, value in topic.configs.items() if key not in command.unset}
     configs.update(command.set)
-    builder.put_topic(replace(topic, configs=configs))
+    # The first pointer may have been committed since the decision.
+    if builder.archive.has_segments(topic.topic_id, len(topic.partitions)):
+        tiering.check_keeps_archive(topic.configs, configs)
+    builder.put_topic(replace(topic, configs=_stored(builder, configs)))
     exceptions = {override.partition: override for override in command.exceptions}
     for override in command.exceptions:
         _check_settings(override.min_isr, command.flush_mode)
@@ -94,6 +102,10 @@ def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicCon
         )
         if changed is not partition:
             builder.put_partition(topic.topic_id, changed)
+
+
+def _stored(builder: ImageBuilder, configs: Mapping[str, str]) -> Mapping[str, str]:
+    return tiering.marked(configs) if builder.archive.archive_id else configs
 
 
 def _own_topic(builder: ImageBuilder, topic_id: bytes) -> TopicState:

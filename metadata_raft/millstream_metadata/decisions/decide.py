@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
-from millstream_metadata.decisions import elections, in_sync, reassignments, topics
+from millstream_metadata.decisions import archive, elections, in_sync, reassignments, topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
 from millstream_metadata.default_retention import setting_records
@@ -155,4 +155,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "alter_security": _alter_security,
     "confirm_retention": _confirm_retention,
     "alter_catalog": _alter_catalog,
+    "bind_archive": archive.bind_archive,
+    "commit_archive_pointers": archive.commit_pointers,
+    "forget_deleted_topics": archive.forget_deleted_topics,
 }

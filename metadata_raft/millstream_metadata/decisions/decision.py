@@ -1,6 +1,6 @@
 """The defaults that ``decide`` uses, and its result."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from msgspec import Struct, field
@@ -31,6 +31,10 @@ class ClusterDefaults(Struct, frozen=True):
     auto_create_log_topics: bool = False
     # Topic configuration for topics that do not set their own.
     topic_configs: Mapping[str, str] = field(default_factory=dict)
+    # Whether archive.url is set. Topics may be created before a broker binds the cluster to it.
+    has_archive: bool = False
+    # Whether a name belongs to a log topic (log.topics).
+    is_log_topic: Callable[[str], bool] = lambda name: False
 
 
 class Decision(Struct, frozen=True):

@@ -32,7 +32,7 @@ from millstream_metadata.partitions.placement import (
     place_partitions,
 )
 from millstream_metadata.partitions.redundancy import automatic_factor
-from millstream_metadata.topics import topic_config
+from millstream_metadata.topics import tiering, topic_config
 from millstream_metadata.topics.stored_configs import as_set
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
@@ -72,7 +72,7 @@ def create_topic(
         topic_id,
         body.partition_count or defaults.partition_count,
         body.replication_factor or default_factor(image, defaults.replication_factor),
-        dict(body.configs),
+        _new_configs(image, body.configs, defaults, is_log_topic=defaults.is_log_topic(body.name)),
         defaults,
         chosen,
     )
@@ -144,12 +144,34 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
     configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
+    if image.archive.has_segments(topic.topic_id, len(topic.partitions)):
+        tiering.check_keeps_archive(topic.configs, configs)
+    if _has_archive(image, defaults):
+        topic_config.check_tiering(topic.configs, configs, defaults.topic_configs)
     command = _config_change(topic, configs, defaults)
     reply = pb.ExecuteResponse()
     reply.alter_configs.SetInParent()
     if body.validate_only or configs == topic.configs:
         return Decision(reply)
     return Decision(reply, (command,))
+
+
+def _has_archive(image: Image, defaults: ClusterDefaults) -> bool:
+    return defaults.has_archive or bool(image.archive.archive_id)
+
+
+def _new_configs(
+    image: Image, requested: Mapping[str, str], defaults: ClusterDefaults, *, is_log_topic: bool
+) -> dict[str, str]:
+    """Return the settings of a new topic. The default for tiering becomes the topic's own setting,
+    so that a later change of log.topics cannot strand archived records."""
+    if not _has_archive(image, defaults):
+        return dict(requested)
+    configs: Mapping[str, str] = topic_config.validate(requested)
+    if is_log_topic:
+        configs = tiering.tiered_by_default(configs)
+    topic_config.check_tiering({}, configs, defaults.topic_configs)
+    return dict(configs)
 
 
 def _config_change(
@@ -252,7 +274,11 @@ def auto_create_topic(
         )
     factor = default_factor(image, defaults.replication_factor)
     _check_enough_registered(image, body.name, factor)
-    command = _addition(image, body.name, topic_id, defaults.partition_count, factor, {}, defaults)
+    is_log_topic = body.is_log_topic or defaults.is_log_topic(body.name)
+    configs = _new_configs(image, {}, defaults, is_log_topic=is_log_topic)
+    command = _addition(
+        image, body.name, topic_id, defaults.partition_count, factor, configs, defaults
+    )
     return Decision(pb.ExecuteResponse(), _creation(image, command))
 
 

@@ -8,7 +8,6 @@ from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKe
 
 _FILES = "it applies only to Kafka's storage format"
 _LEVELS = "brokers compress at the codec's default level"
-_TIERS = "there is no tiered storage, so all records stay on the brokers"
 _THROTTLE = "reassignments are throttled with 'millstream partition reassign --throttle'"
 _FORMAT = "only message format 2 is supported"
 
@@ -34,14 +33,9 @@ INERT_KEYS = (
     _text("follower.replication.throttled.replicas", "", _THROTTLE, several=True),
     _number("index.interval.bytes", 4096, 0, INT32_MAX, _FILES),
     _text("leader.replication.throttled.replicas", "", _THROTTLE, several=True),
-    _number("local.retention.bytes", -2, -2, INT64_MAX, _TIERS),
-    _number("local.retention.ms", -2, -2, INT64_MAX, _TIERS),
     _flag("message.downconversion.enable", _FORMAT, "true"),
     _text("message.format.version", "3.0-IV1", _FORMAT),
     _flag("preallocate", _FILES),
-    _flag("remote.log.copy.disable", _TIERS),
-    _flag("remote.log.delete.on.disable", _TIERS),
-    _flag("remote.storage.enable", _TIERS),
     _number("segment.index.bytes", 10 * 1024 * 1024, 4, INT32_MAX, _FILES),
     _number("segment.jitter.ms", 0, 0, INT64_MAX, _FILES),
     _flag(

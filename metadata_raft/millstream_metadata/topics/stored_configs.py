@@ -13,6 +13,8 @@ _INTERNAL = "millstream."
 _EXACT = _INTERNAL + "exact."
 # The value that message.timestamp.type had before it was first changed.
 ORIGINAL_TIMESTAMP_TYPE = _INTERNAL + "original.message.timestamp.type"
+# "true" while the topic uses the archive, and "false" afterwards; see ``tiering.py``.
+TIERED = _INTERNAL + "tiered"
 
 _RELEASED_LIMITS = {
     "max.message.bytes": (1024, 8 * 1024 * 1024),

@@ -13,14 +13,17 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
+from millstream_metadata.topics import tiering
 from millstream_metadata.topics.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.topics.inert_configs import INERT_KEYS
 from millstream_metadata.topics.stored_configs import (
     ORIGINAL_TIMESTAMP_TYPE,
+    TIERED,
     as_set,
     is_internal,
     to_stored,
 )
+from millstream_metadata.topics.tiering import TIERING_KEYS
 from millstream_protocol.errors import Reason, ServiceError
 
 VALUE_CHARACTERS_MAX = 1024
@@ -166,7 +169,8 @@ _KEYS = (
         -1,
         -1,
         INT64_MAX,
-        "Size of a partition on disk above which its oldest segments are deleted; -1: no limit.",
+        "Stored size of a partition above which its oldest segments are deleted; -1: no limit. A "
+        "segment that is both on disk and in the archive counts once.",
     ),
     _number(
         "retention.ms",
@@ -179,7 +183,8 @@ _KEYS = (
         SEAL_ENABLE,
         "false",
         "Whether brokers rewrite committed records as compressed, indexed Parquet files. If unset, "
-        "it is true for log topics (log.topics). With false, sealed segments stay sealed. "
+        "it is true for log topics (log.topics) and tiered topics. With false, sealed segments "
+        "stay sealed. "
         "Compacted topics cannot be sealed: enabling compaction unseals a topic's segments, which "
         "then take their uncompressed size.",
         is_flag=True,
@@ -203,7 +208,7 @@ _KEYS = (
 )
 
 TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
-    {key.name: key for key in (*_KEYS, *INERT_KEYS)}
+    {key.name: key for key in (*_KEYS, *TIERING_KEYS.values(), *INERT_KEYS)}
 )
 
 
@@ -233,8 +238,12 @@ def validate(configs: Mapping[str, str]) -> dict[str, str]:
         if len(text) > (_LIST_CHARACTERS_MAX if key.several else VALUE_CHARACTERS_MAX):
             raise ServiceError(Reason.INVALID_CONFIG, f"the value of {name} is too long")
         value = key.parse(text)
-        checked[name] = text if key.is_inert else str(value)
+        checked[name] = text if _may_be_inert(key) else str(value)
     return checked
+
+
+def _may_be_inert(key: ConfigKey) -> bool:
+    return key.is_inert or key.name in TIERING_KEYS
 
 
 def created(configs: Mapping[str, str]) -> dict[str, str]:
@@ -264,7 +273,19 @@ def altered(
     is_retyped = effective(after, defaults)[_TIMESTAMP_TYPE] != before_type
     if is_retyped or ORIGINAL_TIMESTAMP_TYPE in stored:
         after[ORIGINAL_TIMESTAMP_TYPE] = stored.get(ORIGINAL_TIMESTAMP_TYPE, before_type)
+    if TIERED in stored:
+        after[TIERED] = stored[TIERED]
     return after
+
+
+def check_tiering(
+    before: Mapping[str, str], after: Mapping[str, str], defaults: Mapping[str, str]
+) -> None:
+    """Check a change of a topic's settings in a cluster with an archive. Raises ServiceError
+    INVALID_CONFIG."""
+    values = effective(after, defaults)
+    retention = {name: values[name] for name in ("retention.bytes", "retention.ms")}
+    tiering.check_consistent(before, {**retention, **after})
 
 
 def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
@@ -336,6 +357,12 @@ class TopicSettings(Struct, frozen=True):
     sealing: bool
     segment_bytes: int
     segment_ms: int
+    # True if the topic uses the archive, even while its uploads are paused.
+    tiering: bool
+    uploads_paused: bool
+    # A negative value leaves only the limit for both tiers.
+    local_retention_bytes: int
+    local_retention_ms: int
 
     @property
     def retention_limits(self) -> tuple[int | None, int | None]:
@@ -344,6 +371,20 @@ class TopicSettings(Struct, frozen=True):
             self.retention_ms if self.cleanup_delete and self.retention_ms >= 0 else None,
             self.retention_bytes if self.cleanup_delete and self.retention_bytes >= 0 else None,
         )
+
+    @property
+    def local_retention_limits(self) -> tuple[int | None, int | None]:
+        """The age and the size above which a broker deletes archived segments from its disk."""
+        if not self.tiering:
+            return None, None
+        age_ms, size = self.retention_limits
+        return _lower(self.local_retention_ms, age_ms), _lower(self.local_retention_bytes, size)
+
+
+def _lower(local: int, total: int | None) -> int | None:
+    return min(
+        (limit for limit in (local, total) if limit is not None and limit >= 0), default=None
+    )
 
 
 def effective(
@@ -356,18 +397,19 @@ def effective(
     """The effective values for a topic's stored ``configs``: those of the topic, of the cluster,
     or built in. Settings without effect are included only if they are set. The topic's own
     min.insync.replicas is returned as it was set, because tools such as MirrorMaker compare it."""
-    chosen = {**defaults, **as_set(configs)}
+    own, is_tiered = as_set(configs), tiering.is_tiered(configs)
+    chosen = {**defaults, **own}
     values = {
         name: chosen.get(name, key.default)
         for name, key in TOPIC_CONFIG_KEYS.items()
-        if name in chosen or not key.is_inert
+        if name in own or not _may_be_inert(key) or (is_tiered and name in TIERING_KEYS)
     }
     if MIN_INSYNC_REPLICAS not in configs:
         values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas({}, defaults, replication_factor))
     # The internal topics are compacted, so this also excludes them.
     if _is_compacted(values):
         values[SEAL_ENABLE] = "false"
-    elif is_log_topic and SEAL_ENABLE not in chosen:
+    elif is_tiered or (is_log_topic and SEAL_ENABLE not in chosen):
         values[SEAL_ENABLE] = "true"
     return values
 
@@ -436,6 +478,10 @@ def _settings(own: _Items, defaults: _Items, is_log_topic: bool) -> TopicSetting
         sealing=values[SEAL_ENABLE] == "true",
         segment_bytes=int(values["segment.bytes"]),
         segment_ms=int(values["segment.ms"]),
+        tiering=tiering.is_tiered(configs),
+        uploads_paused=values.get(tiering.COPY_DISABLE) == "true",
+        local_retention_bytes=int(values.get(tiering.LOCAL_RETENTION_BYTES, -1)),
+        local_retention_ms=int(values.get(tiering.LOCAL_RETENTION_MS, -1)),
     )
 
 

@@ -141,7 +141,12 @@ def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
     """Raises ServiceError if a request acts for a node other than its sender. A field of the
     message does not prove which node sent it (CVE-2018-1288)."""
     kind = request.WhichOneof("kind")
-    if kind in ("alter_partitions", "report_recovered_logs", "report_damaged_logs"):
+    if kind in (
+        "alter_partitions",
+        "report_recovered_logs",
+        "report_damaged_logs",
+        "commit_archive_pointers",
+    ):
         caller.check_is_node(getattr(request, kind).node_id)
 
 

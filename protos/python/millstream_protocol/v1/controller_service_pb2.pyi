@@ -441,6 +441,9 @@ class ExecuteRequest(_message.Message):
     OPEN_OWNED_SESSION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
     ALTER_CATALOG_FIELD_NUMBER: _builtins.int
+    BIND_ARCHIVE_FIELD_NUMBER: _builtins.int
+    COMMIT_ARCHIVE_POINTERS_FIELD_NUMBER: _builtins.int
+    FORGET_DELETED_TOPICS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -533,6 +536,18 @@ class ExecuteRequest(_message.Message):
     def alter_catalog(self) -> Global___AlterCatalog:
         """Changes alert rules, destinations and saved searches. The response has only a version."""
 
+    @_builtins.property
+    def bind_archive(self) -> _metadata_command_pb2.BindArchive:
+        """See `BindArchive`."""
+
+    @_builtins.property
+    def commit_archive_pointers(self) -> _metadata_command_pb2.CommitArchivePointers:
+        """See `CommitArchivePointers`."""
+
+    @_builtins.property
+    def forget_deleted_topics(self) -> _metadata_command_pb2.ForgetDeletedTopics:
+        """See `ForgetDeletedTopics`."""
+
     def __init__(
         self,
         *,
@@ -559,12 +574,15 @@ class ExecuteRequest(_message.Message):
         open_owned_session: Global___OpenOwnedSession | None = ...,
         confirm_retention: _metadata_service_pb2.ConfirmRetentionRequest | None = ...,
         alter_catalog: Global___AlterCatalog | None = ...,
+        bind_archive: _metadata_command_pb2.BindArchive | None = ...,
+        commit_archive_pointers: _metadata_command_pb2.CommitArchivePointers | None = ...,
+        forget_deleted_topics: _metadata_command_pb2.ForgetDeletedTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "bind_archive", b"bind_archive", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "alter_catalog"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "alter_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -590,6 +608,7 @@ class ExecuteResponse(_message.Message):
     DRAIN_BROKER_FIELD_NUMBER: _builtins.int
     UNREGISTER_NODE_FIELD_NUMBER: _builtins.int
     STALE_CATALOG_FIELD_NUMBER: _builtins.int
+    ARCHIVE_COMMITS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Version of an image that contains the effect."""
     stale_catalog: _builtins.bool
@@ -642,6 +661,10 @@ class ExecuteResponse(_message.Message):
     def unregister_node(self) -> _metadata_service_pb2.UnregisterNodeResponse:
         """See `millstream.v1.MetadataService`."""
 
+    @_builtins.property
+    def archive_commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveCommitResult]:
+        """The results of a `CommitArchivePointers`, in the order of its commits."""
+
     def __init__(
         self,
         *,
@@ -659,10 +682,11 @@ class ExecuteResponse(_message.Message):
         drain_broker: _metadata_service_pb2.DrainBrokerResponse | None = ...,
         unregister_node: _metadata_service_pb2.UnregisterNodeResponse | None = ...,
         stale_catalog: _builtins.bool = ...,
+        archive_commits: _abc.Iterable[Global___ArchiveCommitResult] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "altered_partitions", b"altered_partitions", "archive_commits", b"archive_commits", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "kind", b"kind", "open_request_session", b"open_request_session", "stale_catalog", b"stale_catalog", "unregister_node", b"unregister_node", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "altered_partitions", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
@@ -1310,3 +1334,29 @@ class AlterCatalog(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AlterCatalog: _TypeAlias = AlterCatalog  # noqa: Y015
+
+@_typing.final
+class ArchiveCommitResult(_message.Message):
+    """The result of an `ArchivePointerCommit`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """Why the pointer was rejected. Empty: it is committed."""
+    message: _builtins.str
+    """Explains the reason."""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchiveCommitResult: _TypeAlias = ArchiveCommitResult  # noqa: Y015

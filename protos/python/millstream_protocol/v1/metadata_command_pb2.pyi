@@ -140,6 +140,9 @@ class MetadataCommand(_message.Message):
     REPORT_RETENTION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
     CHANGE_CATALOG_FIELD_NUMBER: _builtins.int
+    BIND_ARCHIVE_FIELD_NUMBER: _builtins.int
+    COMMIT_ARCHIVE_POINTERS_FIELD_NUMBER: _builtins.int
+    FORGET_DELETED_TOPICS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -252,6 +255,18 @@ class MetadataCommand(_message.Message):
     def change_catalog(self) -> Global___ChangeCatalog:
         """See `ChangeCatalog`."""
 
+    @_builtins.property
+    def bind_archive(self) -> Global___BindArchive:
+        """See `BindArchive`."""
+
+    @_builtins.property
+    def commit_archive_pointers(self) -> Global___CommitArchivePointers:
+        """See `CommitArchivePointers`."""
+
+    @_builtins.property
+    def forget_deleted_topics(self) -> Global___ForgetDeletedTopics:
+        """See `ForgetDeletedTopics`."""
+
     def __init__(
         self,
         *,
@@ -283,12 +298,15 @@ class MetadataCommand(_message.Message):
         report_retention: Global___RetentionReport | None = ...,
         confirm_retention: Global___ConfirmRetention | None = ...,
         change_catalog: Global___ChangeCatalog | None = ...,
+        bind_archive: Global___BindArchive | None = ...,
+        commit_archive_pointers: Global___CommitArchivePointers | None = ...,
+        forget_deleted_topics: Global___ForgetDeletedTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1384,6 +1402,7 @@ class ImageSnapshot(_message.Message):
     REMEMBERED_RETENTION_FIELD_NUMBER: _builtins.int
     RETENTION_REPORTS_FIELD_NUMBER: _builtins.int
     CATALOG_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1434,6 +1453,10 @@ class ImageSnapshot(_message.Message):
     def catalog(self) -> Global___ChangeCatalog:
         """The catalog, as the change that adds all of it. Unset if it was never changed."""
 
+    @_builtins.property
+    def archive(self) -> Global___ArchiveRecord:
+        """Unset until the cluster is bound to an archive."""
+
     def __init__(
         self,
         *,
@@ -1454,10 +1477,11 @@ class ImageSnapshot(_message.Message):
         remembered_retention: _abc.Iterable[Global___RetentionSetting] | None = ...,
         retention_reports: _abc.Iterable[Global___RetentionReport] | None = ...,
         catalog: Global___ChangeCatalog | None = ...,
+        archive: Global___ArchiveRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["catalog", b"catalog", "security", b"security"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "catalog", b"catalog", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2264,3 +2288,259 @@ class AlertOwner(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AlertOwner: _TypeAlias = AlertOwner  # noqa: Y015
+
+@_typing.final
+class BindArchive(_message.Message):
+    """Binds the cluster to its archive for good."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ARCHIVE_ID_FIELD_NUMBER: _builtins.int
+    archive_id: _builtins.str
+    """The random id of the archive's marker."""
+    def __init__(
+        self,
+        *,
+        archive_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_id", b"archive_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BindArchive: _TypeAlias = BindArchive  # noqa: Y015
+
+@_typing.final
+class CommitArchivePointers(_message.Message):
+    """Replaces the archive pointers of partitions."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    COMMITS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Id of the node that leads the partitions."""
+    @_builtins.property
+    def commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchivePointerCommit]:
+        """At most one for each partition."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+        commits: _abc.Iterable[Global___ArchivePointerCommit] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commits", b"commits", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CommitArchivePointers: _TypeAlias = CommitArchivePointers  # noqa: Y015
+
+@_typing.final
+class ArchivePointerCommit(_message.Message):
+    """The next archive pointer of one partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POINTER_FIELD_NUMBER: _builtins.int
+    PREVIOUS_HEAD_FIELD_NUMBER: _builtins.int
+    RESUMES_FIELD_NUMBER: _builtins.int
+    previous_head: _builtins.str
+    """The head of the current pointer. Empty for the first commit."""
+    resumes: _builtins.bool
+    """An operator has resolved a conflict, so the sequence number may jump and the end offset may decrease."""
+    @_builtins.property
+    def pointer(self) -> Global___ArchivePointerRecord:
+        """The new pointer. Its leader epoch must be the partition's current one."""
+
+    def __init__(
+        self,
+        *,
+        pointer: Global___ArchivePointerRecord | None = ...,
+        previous_head: _builtins.str = ...,
+        resumes: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["pointer", b"pointer"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pointer", b"pointer", "previous_head", b"previous_head", "resumes", b"resumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchivePointerCommit: _TypeAlias = ArchivePointerCommit  # noqa: Y015
+
+@_typing.final
+class ForgetDeletedTopics(_message.Message):
+    """Removes the tombstones of deleted topics that have no objects left in the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Ids of the topics."""
+
+    def __init__(
+        self,
+        *,
+        topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["topic_ids", b"topic_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForgetDeletedTopics: _TypeAlias = ForgetDeletedTopics  # noqa: Y015
+
+@_typing.final
+class ArchiveRecord(_message.Message):
+    """The state of the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ARCHIVE_ID_FIELD_NUMBER: _builtins.int
+    POINTERS_FIELD_NUMBER: _builtins.int
+    DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    archive_id: _builtins.str
+    """See `BindArchive`."""
+    @_builtins.property
+    def pointers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchivePointerRecord]:
+        """The pointers, by topic id and partition number."""
+
+    @_builtins.property
+    def deleted_topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeletedTopicRecord]:
+        """The tombstones, by topic id."""
+
+    def __init__(
+        self,
+        *,
+        archive_id: _builtins.str = ...,
+        pointers: _abc.Iterable[Global___ArchivePointerRecord] | None = ...,
+        deleted_topics: _abc.Iterable[Global___DeletedTopicRecord] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_id", b"archive_id", "deleted_topics", b"deleted_topics", "pointers", b"pointers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchiveRecord: _TypeAlias = ArchiveRecord  # noqa: Y015
+
+@_typing.final
+class ArchivePointerRecord(_message.Message):
+    """Identifies and summarizes the committed manifest of a partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    HEAD_FIELD_NUMBER: _builtins.int
+    HEAD_BYTES_FIELD_NUMBER: _builtins.int
+    HEAD_CRC32C_FIELD_NUMBER: _builtins.int
+    SEQUENCE_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    LAST_EPOCH_FIELD_NUMBER: _builtins.int
+    SEGMENT_COUNT_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    RECORD_BYTES_FIELD_NUMBER: _builtins.int
+    MAX_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    APPEND_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    OLDEST_MS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    head: _builtins.str
+    """Name of the manifest's head in the partition's folder."""
+    head_bytes: _builtins.int
+    """Size of the head."""
+    head_crc32c: _builtins.int
+    """Checksum of the head."""
+    sequence: _builtins.int
+    """Counts the partition's commits, from 1."""
+    leader_epoch: _builtins.int
+    """Leader epoch in which the head was written."""
+    start_offset: _builtins.int
+    """The first archived offset."""
+    end_offset: _builtins.int
+    """The offset after the last archived one."""
+    last_epoch: _builtins.int
+    """Leader epoch of the last archived offset. Zero without segments."""
+    segment_count: _builtins.int
+    """Number of archived segments."""
+    size_bytes: _builtins.int
+    """Size of the segments' objects."""
+    record_bytes: _builtins.int
+    """Approximate size of the records as uncompressed batches."""
+    max_timestamp_ms: _builtins.int
+    """The largest timestamp of a producer."""
+    append_timestamp_ms: _builtins.int
+    """The latest append time."""
+    oldest_ms: _builtins.int
+    """No record sorts before this time in a search. Unset if that is unknown."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        head: _builtins.str = ...,
+        head_bytes: _builtins.int = ...,
+        head_crc32c: _builtins.int = ...,
+        sequence: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+        last_epoch: _builtins.int = ...,
+        segment_count: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+        record_bytes: _builtins.int = ...,
+        max_timestamp_ms: _builtins.int = ...,
+        append_timestamp_ms: _builtins.int = ...,
+        oldest_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_oldest_ms", b"_oldest_ms", "oldest_ms", b"oldest_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_oldest_ms", b"_oldest_ms", "append_timestamp_ms", b"append_timestamp_ms", "end_offset", b"end_offset", "head", b"head", "head_bytes", b"head_bytes", "head_crc32c", b"head_crc32c", "last_epoch", b"last_epoch", "leader_epoch", b"leader_epoch", "max_timestamp_ms", b"max_timestamp_ms", "oldest_ms", b"oldest_ms", "partition", b"partition", "record_bytes", b"record_bytes", "segment_count", b"segment_count", "sequence", b"sequence", "size_bytes", b"size_bytes", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__oldest_ms: _TypeAlias = _typing.Literal["oldest_ms"]  # noqa: Y015
+    _WhichOneofArgType__oldest_ms: _TypeAlias = _typing.Literal["_oldest_ms", b"_oldest_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__oldest_ms) -> _WhichOneofReturnType__oldest_ms | None: ...
+
+Global___ArchivePointerRecord: _TypeAlias = ArchivePointerRecord  # noqa: Y015
+
+@_typing.final
+class DeletedTopicRecord(_message.Message):
+    """The tombstone of a deleted topic that may have objects in the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    HEADS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    name: _builtins.str
+    """Name of the topic."""
+    @_builtins.property
+    def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The last committed head of each partition, by number. Empty for a partition without a commit."""
+
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        name: _builtins.str = ...,
+        heads: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heads", b"heads", "name", b"name", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeletedTopicRecord: _TypeAlias = DeletedTopicRecord  # noqa: Y015

@@ -11,7 +11,8 @@ from millstream_metadata.image import Image
 from millstream_metadata.topics import topic_config
 from millstream_metadata.topics.config_key import ConfigKey
 from millstream_metadata.topics.inert_configs import INERT_KEYS
-from millstream_metadata.topics.stored_configs import as_set
+from millstream_metadata.topics.stored_configs import TIERED, as_set
+from millstream_metadata.topics.tiering import UNTIERED_DEFAULTS
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsResourceResult as Entry,
@@ -37,7 +38,7 @@ class _Type(IntEnum):
     LIST = 7
 
 
-_INERT_DEFAULTS = {key.name: key.default for key in INERT_KEYS}
+_INERT_DEFAULTS = {key.name: key.default for key in INERT_KEYS} | UNTIERED_DEFAULTS
 # Kafka 4 has removed these, so they are described only where they are set.
 _REMOVED = frozenset(
     {
@@ -64,9 +65,11 @@ def topic_entries(
     effective = partial(
         topic_config.effective, replication_factor=factor, is_log_topic=is_log_topic
     )
+    # A tiered topic has other defaults.
+    mark = {TIERED: configs[TIERED]} if TIERED in configs else {}
     built_in, of_cluster, of_topic = (
         _INERT_DEFAULTS | effective(own, shared)
-        for own, shared in (({}, {}), ({}, defaults), (configs, defaults))
+        for own, shared in ((mark, {}), (mark, defaults), (configs, defaults))
     )
     entries, chosen = [], as_set(configs)
     for name, value in of_topic.items():
