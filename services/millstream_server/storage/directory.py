@@ -7,7 +7,7 @@
     <topic id, hex>-<partition>/                          one log
         <name>.log .index .timeindex                      its segments, see ``segment/names.py``
         <name>.outline .parquet .search                   in place of a sealed segment's .log
-        <offset>.producers  mark  compacted               its checkpoints
+        <offset>.producers  mark  compacted  evicted      its checkpoints
     <topic id, hex>-<partition>.<n>.deleted/              a deleted log that awaits removal
     <topic id, hex>-<partition>.<n>.damaged/              a corrupt log, or its truncated part
 """
@@ -28,6 +28,7 @@ from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.runtime.system.interfaces import Clock, Files, RunAll, run_in_turn
 from millstream_server.storage.checkpoints.epoch_checkpoint import EpochCheckpoint
 from millstream_server.storage.checkpoints.folder_checkpoints import (
+    TIERED_FORMAT,
     DirectoryIdentity,
     FolderCheckpoints,
     check_identity,
@@ -52,7 +53,7 @@ from millstream_server.storage.log.recovery import LogRecovery, RecoveredLog
 from millstream_server.storage.log.segments import DELETED_SUFFIX, SegmentList
 from millstream_server.storage.log.trash import Trash
 from millstream_server.storage.model.config import DirectoryConfig, LogConfig
-from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.epochs import EpochEnd, EpochHistory
 from millstream_server.storage.model.errors import (
     DirectoryMismatchError,
     LogDamagedError,
@@ -358,7 +359,7 @@ class LogDirectory:
         name = key.folder_name
         offsets = self._offsets.get(name) or CheckpointedOffsets(0, 0)
         # The log had synced records, which are now missing.
-        if offsets.recovery_point > offsets.start_offset:
+        if max(offsets.recovery_point, offsets.evicted_end) > offsets.start_offset:
             self._files.make_directory(f"{self.path}/{name}")
             return self._adopt(key, config, self._recover_existing(name, config))
         folder, start = f"{self.path}/{name}", offsets.start_offset
@@ -406,9 +407,12 @@ class LogDirectory:
         self.save_checkpoints()
         return True
 
-    def truncate_corrupt_log(self, topic_id: bytes, partition: int) -> tuple[Log, str]:
+    def truncate_corrupt_log(
+        self, topic_id: bytes, partition: int, archived: EpochEnd | None = None
+    ) -> tuple[Log, str]:
         """Durably truncate a corrupt log at the first corrupt batch, and bring it back online.
         Return the log, and the folder with the removed files, or "" if none was removed.
+        ``archived`` is the last leader epoch and the end offset of the partition's archive.
 
         All later records leave the log, so call this only at an operator's order (invariant 34). It
         reads the whole log. Call it on the same thread as ``create_log``. Raises KeyError,
@@ -417,23 +421,27 @@ class LogDirectory:
         self.health.check()
         old = self.logs[topic_id, partition]
         name = old.key.folder_name
-        known = self._offsets.get(name)
+        known, history, archived_end = self._offsets.get(name), self._epochs.get(name), 0
+        if archived and history and history.epoch_of(archived.end_offset - 1) == archived.epoch:
+            self._require_format(TIERED_FORMAT)
+            archived_end = archived.end_offset
         try:
             # Without a marker, the next start would accept a half-truncated log as intact.
             text = f"the verification of {old.path} was interrupted"
             self._mark_corrupt(old, LogDamagedError(text, offset=old.start_offset, path=old.path))
             # Lower the recovery point first, because it asserts that the bytes below it are valid.
             if known is not None:
-                self._offsets.put(name, CheckpointedOffsets(known.start_offset, known.start_offset))
+                self._offsets.put(name, known._replace(recovery_point=known.local_start_offset))
                 self._offsets.save()
             recovered = LogRecovery(
                 self._files,
                 old.path,
                 old.config,
                 known,
-                self._epochs.get(name),
+                history,
                 clean=False,
                 truncate_corrupt=True,
+                archived_end=archived_end,
             ).run()
         except OSError as error:
             raise self.health.error_for("truncating a corrupt log", error) from error

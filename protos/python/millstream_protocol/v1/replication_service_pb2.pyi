@@ -290,6 +290,8 @@ class ReplicatedPartition(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     PRODUCERS_FIELD_NUMBER: _builtins.int
+    EVICTED_FIELD_NUMBER: _builtins.int
+    ARCHIVED_END_OFFSET_FIELD_NUMBER: _builtins.int
     FRAMES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
@@ -315,11 +317,19 @@ class ReplicatedPartition(_message.Message):
     """Sent with the first records after the log start offset if earlier records were deleted: a snapshot of the producer state at
     that offset. A follower with an empty log adopts it, and then restarts the partition.
     """
+    archived_end_offset: _builtins.int
+    """Offset up to which the archive is known to match the leader's log. Sent only with records below that offset."""
     frames: _builtins.bytes
     """Framed record batches directly from the leader's segment file: a part of a serialised `Segment`."""
     @_builtins.property
     def divergence(self) -> Global___ReplicaDivergence:
         """The follower's log diverges from the leader's. The follower must truncate it and restart the partition."""
+
+    @_builtins.property
+    def evicted(self) -> Global___EvictedRecords:
+        """The follower's log ends within the records that the leader has evicted. The follower must continue its log after them, adopt
+        `producers` as the producer state at that offset, and restart the partition.
+        """
 
     def __init__(
         self,
@@ -336,17 +346,79 @@ class ReplicatedPartition(_message.Message):
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
         producers: _builtins.bytes = ...,
+        evicted: Global___EvictedRecords | None = ...,
+        archived_end_offset: _builtins.int = ...,
         frames: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "divergence", b"divergence", "previous_epoch", b"previous_epoch"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "divergence", b"divergence", "evicted", b"evicted", "previous_epoch", b"previous_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "divergence", b"divergence", "error", b"error", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch", "archived_end_offset", b"archived_end_offset", "divergence", b"divergence", "error", b"error", "evicted", b"evicted", "frames", b"frames", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset", "message", b"message", "partition", b"partition", "previous_epoch", b"previous_epoch", "previous_offset", b"previous_offset", "producers", b"producers", "round", b"round", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__previous_epoch: _TypeAlias = _typing.Literal["previous_epoch"]  # noqa: Y015
     _WhichOneofArgType__previous_epoch: _TypeAlias = _typing.Literal["_previous_epoch", b"_previous_epoch"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__previous_epoch) -> _WhichOneofReturnType__previous_epoch | None: ...
 
 Global___ReplicatedPartition: _TypeAlias = ReplicatedPartition  # noqa: Y015
+
+@_typing.final
+class EvictedRecords(_message.Message):
+    """The records from the log start offset on that are only in the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    EPOCHS_FIELD_NUMBER: _builtins.int
+    NEWEST_MS_FIELD_NUMBER: _builtins.int
+    end_offset: _builtins.int
+    """The leader's local log start offset."""
+    newest_ms: _builtins.int
+    """Upper bound for the timestamps of the records, in milliseconds since 1970. Unset: unknown."""
+    @_builtins.property
+    def epochs(self) -> _containers.RepeatedCompositeFieldContainer[Global___EvictedEpoch]:
+        """The leader epochs of the records, ascending."""
+
+    def __init__(
+        self,
+        *,
+        end_offset: _builtins.int = ...,
+        epochs: _abc.Iterable[Global___EvictedEpoch] | None = ...,
+        newest_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "epochs", b"epochs", "newest_ms", b"newest_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
+    _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__newest_ms) -> _WhichOneofReturnType__newest_ms | None: ...
+
+Global___EvictedRecords: _TypeAlias = EvictedRecords  # noqa: Y015
+
+@_typing.final
+class EvictedEpoch(_message.Message):
+    """A leader epoch of evicted records."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EPOCH_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    epoch: _builtins.int
+    """The leader epoch."""
+    start_offset: _builtins.int
+    """Offset of its first record."""
+    def __init__(
+        self,
+        *,
+        epoch: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EvictedEpoch: _TypeAlias = EvictedEpoch  # noqa: Y015
 
 @_typing.final
 class ReplicaDivergence(_message.Message):

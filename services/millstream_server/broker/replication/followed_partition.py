@@ -35,12 +35,14 @@ from millstream_server.broker.replication.follower_rules import (
 )
 from millstream_server.storage.batches.compacted_batches import is_joined
 from millstream_server.storage.model.appends import AppendDone
+from millstream_server.storage.model.epochs import EpochStart
 from millstream_server.storage.model.errors import (
     LogDamagedError,
     LogGoneError,
     MalformedAppendError,
     StorageError,
 )
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.follower import EpochRun, take_frames
 from millstream_server.storage.model.markers import is_marker
 
@@ -288,6 +290,8 @@ class FollowedPartition:
             self._begin_later(_EPOCH_RETRY_S)
         elif not size and push.HasField("divergence"):
             self._truncate(push.divergence)
+        elif not size and push.HasField("evicted"):
+            self._run_truncation(partial(self._skip_evicted, _evicted_part(push), push.producers))
         elif push.producers and self._lacks_producers():
             lane.give_back(size)
             self._run_truncation(
@@ -305,7 +309,7 @@ class FollowedPartition:
 
     def _lacks_producers(self) -> bool:
         log = self._log
-        return log.local_start_offset == log.end_offset != self._producers_at
+        return log.start_offset == log.end_offset != self._producers_at
 
     def _take_producers(self, offset: int, producers: bytes) -> None:
         self._restart(offset, producers)
@@ -314,6 +318,11 @@ class FollowedPartition:
     def _restart(self, offset: int, producers: bytes = b"") -> None:
         """Replace all records and all producer state. This runs on the writer thread."""
         self._log.restart(offset, producers)
+        self._inherited_end, self._producers_at = 0, -1
+
+    def _skip_evicted(self, part: EvictedPart, producers: bytes) -> None:
+        """Continue at the leader's local log start offset. This runs on the writer thread."""
+        self._log.skip_evicted(part, producers)
         self._inherited_end, self._producers_at = 0, -1
 
     def _take_frames(self, push: Any, frames: bytes, lane: FollowerLane) -> None:
@@ -555,7 +564,7 @@ class FollowedPartition:
         below the local start offset, so it would leave open a transaction that began there."""
         log = self._log
         if log.truncate_to(max(offset, log.local_start_offset)) <= log.local_start_offset:
-            self._restart(log.local_start_offset)
+            self._restart(log.start_offset)
 
     def _run_truncation(self, job: Any, target: int | None = None) -> None:
         state = self.replica.state
@@ -592,6 +601,8 @@ class FollowedPartition:
                 _log.info(
                     "log truncated to match the leader"
                     if end < before
+                    else "log continues after the records that are only in the archive"
+                    if self._log.has_evicted
                     else "log reset to the leader's log start offset",
                     **self._log_fields(),
                     end_offset=end,
@@ -602,3 +613,10 @@ class FollowedPartition:
                 self._begin()
 
         self._context.writer.run(self._log, job, truncated)
+
+
+def _evicted_part(push: Any) -> EvictedPart:
+    evicted = push.evicted
+    epochs = tuple(EpochStart(entry.epoch, entry.start_offset) for entry in evicted.epochs)
+    newest_ms = evicted.newest_ms if evicted.HasField("newest_ms") else None
+    return EvictedPart(push.log_start_offset, evicted.end_offset, epochs, newest_ms)

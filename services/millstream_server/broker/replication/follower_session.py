@@ -5,7 +5,9 @@ follower's positions and credit to ``handle``, and get the messages to send from
 """
 
 import asyncio
+from bisect import bisect_left
 from collections.abc import Callable
+from itertools import accumulate
 from typing import Protocol
 
 from millstream_protocol.errors import Reason, ServiceError
@@ -16,6 +18,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,
+    evicted_entry,
 )
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.session_pushes import (
@@ -41,6 +44,8 @@ _AHEAD_S = 1.0
 # The leader stops reading from a follower while this many errors and divergences are waiting to be
 # sent to it. Credit does not limit these entries.
 _NOTICES_MAX = 10_000
+# Producer snapshots can make such entries large, so a message ends after this many of their bytes.
+_NOTICE_BYTES_MAX = 4 * 1024 * 1024
 
 
 class CandidateWatch(Protocol):
@@ -77,7 +82,7 @@ class FollowerSession:
         self._tail = self._pushes.lanes[Lane.TAIL]
         self._on_end: list[Callable[[ServiceError], None]] = []
         self._cursors: dict[_Key, FollowerCursor] = {}
-        # Entries that need no credit: errors and divergences.
+        # Entries that need no credit: errors, divergences and descriptions of evicted records.
         self._notices: Entries = []
         # Rounds that are waiting for this broker to catch up, each with the error for a timeout.
         self._ahead: dict[_Key, tuple[pb.FollowerPosition, ServiceError]] = {}
@@ -220,6 +225,15 @@ class FollowerSession:
             )
             self._tail.wake()
             return
+        if (evicted := replica.log.evicted_part()) is not None and end < evicted.end_offset:
+            if last_epoch is not None and end < evicted.start_offset:
+                raise BeginElsewhere(end, evicted.start_offset)  # No epoch describes its records.
+            producers = replica.log.producers_before(evicted.end_offset)
+            self._notices.append(
+                evicted_entry(key, position.begin.round, state.leader_epoch, evicted, producers)
+            )
+            self._tail.wake()
+            return
         cursor = self._cursors[key] = FollowerCursor(self, self._pushes, replica, position)
         replica.add_follower(cursor)
         self._take_report(cursor, position, began=True)
@@ -274,7 +288,8 @@ class FollowerSession:
         self._context.counters.errors["replicate", error.reason] += 1
         replica = self._replicas.by_key.get(key)
         start_offset = replica.log.start_offset if replica is not None else 0
-        if isinstance(error, BeginElsewhere):
+        # The offset becomes the follower's log start offset, so it must not pass evicted records.
+        if isinstance(error, BeginElsewhere) and not (replica and replica.log.has_evicted):
             start_offset = error.offset
         epoch = self._replicas.newest_epoch(*key)
         self._notices.append(error_entry(key, round_number, epoch, error, start_offset))
@@ -305,6 +320,14 @@ class FollowerSession:
         entries: Entries = []
         queue = self._pushes.lanes[lane]
         if self._notices and queue is self._tail:
-            entries, self._notices = self._notices, []
+            entries = self._take_notices()
         self._pushes.add_entries(queue, entries)
         return join_entries(entries) if entries else None
+
+    def _take_notices(self) -> Entries:
+        sizes = list(accumulate(len(entry[-1]) for entry in self._notices))
+        count = bisect_left(sizes, _NOTICE_BYTES_MAX) + 1
+        entries, self._notices = self._notices[:count], self._notices[count:]
+        if self._notices:
+            self._tail.wake()
+        return entries

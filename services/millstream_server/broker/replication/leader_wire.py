@@ -10,6 +10,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.transfers import Transfer
 from millstream_server.storage.model.epochs import EpochEnd
+from millstream_server.storage.model.evicted import EvictedPart
 
 _ENTRY_TAG = b"\x12"
 _FRAMES_TAG = b"\x7a"
@@ -47,6 +48,7 @@ def push_entry(
     high_watermark: int,
     log_start_offset: int,
     producers: bytes = b"",
+    archived_end_offset: int | None = None,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(
@@ -58,6 +60,7 @@ def push_entry(
         log_start_offset=log_start_offset,
         previous_offset=transfer.next_offset,
         previous_epoch=previous_epoch,
+        archived_end_offset=archived_end_offset,
         producers=producers,
     ).SerializeToString()
     size = encode_varint(len(frames))
@@ -83,6 +86,26 @@ def divergence_entry(
             high_watermark=high_watermark,
             log_start_offset=log_start_offset,
             divergence=pb.ReplicaDivergence(epoch=found.epoch, end_offset=found.end_offset),
+        ).SerializeToString()
+    )
+
+
+def evicted_entry(
+    key: Key, round_number: int, leader_epoch: int, part: EvictedPart, producers: bytes
+) -> tuple[bytes, ...]:
+    """Encode an entry that lets the follower skip the records that the leader has evicted."""
+    epochs = [pb.EvictedEpoch(epoch=epoch, start_offset=start) for epoch, start in part.epochs]
+    return _entry(
+        pb.ReplicatedPartition(
+            topic_id=key[0],
+            partition=key[1],
+            leader_epoch=leader_epoch,
+            round=round_number,
+            log_start_offset=part.start_offset,
+            producers=producers,
+            evicted=pb.EvictedRecords(
+                end_offset=part.end_offset, epochs=epochs, newest_ms=part.newest_ms
+            ),
         ).SerializeToString()
     )
 

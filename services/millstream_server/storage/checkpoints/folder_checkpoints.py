@@ -28,14 +28,16 @@ from millstream_server.storage.model.errors import (
 )
 
 # A directory keeps its format version until it stores data that older versions cannot read: a
-# compacted segment, a batch in Kafka's format, a transactional batch, or a sealed segment.
+# compacted segment, a batch in Kafka's format, a transactional batch, a sealed segment, or a log
+# whose first records are only in the archive.
 _FIRST_FORMAT = 1
 COMPACTED_FORMAT = 2
 KAFKA_FORMAT = 3
 TRANSACTIONS_FORMAT = 4
 SEALED_FORMAT = 5
+TIERED_FORMAT = 6
 # The newest format that this version of the software writes and reads.
-FORMAT_VERSION = SEALED_FORMAT
+FORMAT_VERSION = TIERED_FORMAT
 
 IDENTITY_FILE = "identity"
 _EPOCH_FILE = "node-epoch"

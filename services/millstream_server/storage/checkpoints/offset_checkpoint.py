@@ -2,6 +2,7 @@
 
 All logs of a directory share one file, so advancing the offsets of many logs needs only one sync.
 The payload is JSON: ``{"<topic id, hex>-<partition>": [recovery point, log start offset], …}``.
+A log with evicted records has its local log start offset as a third number.
 """
 
 import json
@@ -25,8 +26,14 @@ class CheckpointedOffsets(NamedTuple):
     # All records below this offset were synced. Missing bytes below it are therefore corruption,
     # not a torn tail (invariant 34).
     recovery_point: int
-    # The log start offset. Recovery also expects the segments on this disk to reach back to it.
     start_offset: int
+    # The retained records below this offset are only in the archive.
+    evicted_end: int = 0
+
+    @property
+    def local_start_offset(self) -> int:
+        """The offset to which recovery expects the segments on this disk to reach back."""
+        return max(self.start_offset, self.evicted_end)
 
 
 class OffsetCheckpoint:
@@ -55,7 +62,7 @@ class OffsetCheckpoint:
             payload = read_checkpoint(self._files, self._path)
             read = json.loads(payload) if payload is not None else {}
             self._offsets = {
-                name: CheckpointedOffsets(*map(int, pair)) for name, pair in read.items()
+                name: CheckpointedOffsets(*map(int, entry)) for name, entry in read.items()
             }
         except (CorruptCheckpointError, ValueError, TypeError, AttributeError):
             self.lost = True
@@ -92,7 +99,10 @@ class OffsetCheckpoint:
             self._before_save()
             # There may be thousands of logs, and json.dumps would take five times as long.
             entries = ",\n".join(
-                f'"{name}": [{point}, {start}]' for name, (point, start) in self._offsets.items()
+                f'"{name}": [{point}, {start}, {evicted_end}]'
+                if evicted_end > start
+                else f'"{name}": [{point}, {start}]'
+                for name, (point, start, evicted_end) in self._offsets.items()
             )
             write_checkpoint(self._files, self._path, f"{{{entries}}}".encode())
             self._changed = False

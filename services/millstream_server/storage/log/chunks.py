@@ -1,6 +1,7 @@
 """Divides a range of offsets into *chunks* that a search can skip by time or read in one piece."""
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import pairwise
 from operator import attrgetter
@@ -64,10 +65,10 @@ class ChunkFinder:
             with suppress(SegmentReplacedError):
                 return self._locate(start, end, bytes_max)
 
-    def newest_ms(self) -> int | None:
+    def newest_ms(self, segments: Iterable[Segment]) -> int | None:
         """``Log.newest_ms`` documents the result."""
         start, newest_ms = self._files.local_start_offset, None
-        for segment in self._files.segments.all:
+        for segment in segments:
             tail = segment.tail
             if tail.next_offset <= max(start, segment.base_offset):
                 continue

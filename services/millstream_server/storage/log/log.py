@@ -47,6 +47,7 @@ from millstream_server.storage.model.errors import (
     MalformedAppendError,
     StaleEpochError,
 )
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker
 from millstream_server.storage.model.producers import APPEND, ProducerState, Verdict
@@ -139,8 +140,8 @@ class Log(LogFiles):
 
     def aborted_between(self, start_offset: int, end_offset: int) -> Sequence[AbortedTransaction]:
         """Return the aborted transactions that overlap a range of offsets, in the order of their
-        markers. The result is complete below the last stable offset, unless the log start offset
-        has passed ``start_offset`` by the time this returns."""
+        markers. The result is complete below the last stable offset, unless the local log
+        start offset has passed ``start_offset`` by the time this returns."""
         return self.aborted.between(start_offset, end_offset)
 
     def epoch_begun(self, history: EpochHistory) -> None:
@@ -287,11 +288,12 @@ class Log(LogFiles):
         return aborted_by(header, producer)
 
     def trim_producers(self) -> None:
-        """Remove expired producers whose records were all deleted or compacted. ``DirectoryWriter``
-        calls this after each job of the log."""
+        """Remove expired producers whose records were all deleted, evicted or compacted.
+        ``DirectoryWriter`` calls this after each job of the log."""
         start_offset, compacted_end = self.start_offset, self._cleaner.checkpoint.end_offset
-        if self._trimmed_at < start_offset or self._trimmed_at < compacted_end:
-            self._trimmed_at = gone_below = max(start_offset, compacted_end)
+        trimmed_at = self._trimmed_at
+        if trimmed_at < start_offset or trimmed_at < compacted_end or trimmed_at < self.evicted_end:
+            self._trimmed_at = gone_below = max(start_offset, compacted_end, self.evicted_end)
             silence_ms = self.config.producer_expiry_ms
             for producer_id in self.producers.forget_below(gone_below, silence_ms):
                 self._used_ms.pop(producer_id, None)
@@ -389,7 +391,7 @@ class Log(LogFiles):
     def newest_ms(self) -> int | None:
         """Return an upper bound for the timestamps of the records on this disk, without I/O. Return
         None if there are none, or if a segment's timestamps are not loaded yet. Any thread."""
-        return ChunkFinder(self).newest_ms()
+        return ChunkFinder(self).newest_ms(self.segments.all)
 
     # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:
@@ -472,14 +474,16 @@ class Log(LogFiles):
     # -- truncation: writer thread ----------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:
         """Durably truncate the log to the batch boundary at or below ``offset`` (invariant 15).
-        Returns the new log end offset. Raises LogBusyError while appends are in flight."""
-        return self._truncate(self._truncation.truncate_to, offset)
+        A truncation into the evicted records empties the log. Returns the new log end offset.
+        Raises LogBusyError while appends are in flight."""
+        return self._truncate(partial(self._truncation.truncate_to, offset))
 
     def producers_before(self, offset: int) -> bytes:
         """Encode a snapshot of the producer state as of an offset. The result is empty if there
         were no producers. Call this on the event loop."""
         self.trim_producers()
-        producers = self.producers.before(offset).newest(_PRODUCERS_SENT_MAX)
+        snapshot = Snapshot(self.producers, self.aborted).before(offset)
+        producers = snapshot.producers.newest(_PRODUCERS_SENT_MAX)
         return encode_snapshot(Snapshot(producers)) if len(producers) else b""
 
     def restart(self, offset: int, producers: bytes = b"") -> int:
@@ -491,15 +495,30 @@ class Log(LogFiles):
         offset. Raises LogBusyError while appends are in flight.
         """
         snapshot = decode_snapshot(producers) if producers else Snapshot()
-        return self._truncate(partial(self._truncation.restart, snapshot=snapshot), offset)
+        return self._truncate(partial(self._truncation.restart, offset, snapshot))
 
-    def _truncate(self, truncate: Callable[[int], int], offset: int) -> int:
+    def evicted_part(self) -> EvictedPart | None:
+        """Describe the records that are only in the archive, if there are any. Any thread."""
+        # In this order, the epochs and the time cover the offsets even while these advance.
+        history, start, end = self.epochs, self.start_offset, self.evicted_end
+        return EvictedPart.of(history, start, end, self.evicted_newest_ms) if start < end else None
+
+    def skip_evicted(self, part: EvictedPart, producers: bytes) -> int:
+        """Durably continue the log after the records that the leader has evicted (KIP-405).
+
+        This log must be a prefix of the leader's, and end below the end of ``part``. The result,
+        the errors and ``producers`` are as for ``restart``.
+        """
+        snapshot = decode_snapshot(producers) if producers else Snapshot()
+        return self._truncate(partial(self._truncation.skip_evicted, part, snapshot))
+
+    def _truncate(self, truncate: Callable[[], int]) -> int:
         self.check()
         if self.in_flight:
             raise LogBusyError(f"{self.in_flight} appends are in flight")
         generation = self.generation
         try:
-            return truncate(offset)
+            return truncate()
         finally:
             # The log was truncated, even if a later step failed.
             if self.generation != generation:

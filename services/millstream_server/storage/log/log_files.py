@@ -15,6 +15,8 @@ from millstream_server.storage.checkpoints.compaction_checkpoint import (
     CompactionCheckpoint,
 )
 from millstream_server.storage.checkpoints.epoch_checkpoint import EpochCheckpoint
+from millstream_server.storage.checkpoints.eviction_checkpoint import write_evicted
+from millstream_server.storage.checkpoints.folder_checkpoints import TIERED_FORMAT
 from millstream_server.storage.checkpoints.offset_checkpoint import (
     CheckpointedOffsets,
     OffsetCheckpoint,
@@ -34,6 +36,7 @@ from millstream_server.storage.model.errors import (
     StaleEpochError,
     StorageError,
 )
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.health import DirectoryHealth
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable
@@ -73,6 +76,8 @@ class LogState(Struct, frozen=True):
     snapshot: Snapshot
     corruption: LogDamagedError | None = None
     compacted: CompactionCheckpoint = NOT_COMPACTED
+    evicted_end: int = 0
+    evicted_newest_ms: int | None = None
 
 
 class LogFiles:
@@ -95,8 +100,12 @@ class LogFiles:
         self.directory = parts
         self.segments = state.segments
         # The log start offset: the partition's first readable offset. Clients see it, retention
-        # advances it, and followers replicate it. Leader epochs and producers are kept from here.
+        # advances it, and followers replicate it. Leader epochs are kept from here.
         self.start_offset = state.start_offset
+        # The retained records below this offset are only in the archive.
+        self.evicted_end = state.evicted_end
+        # An upper bound for their timestamps, or None if it is unknown.
+        self.evicted_newest_ms = state.evicted_newest_ms
         # The end offset of the records in the segment files. Followers can read up to here.
         self.written_end_offset = state.end_offset
         # The end offset of the records that are known to be synced to disk.
@@ -128,9 +137,13 @@ class LogFiles:
     @property
     def local_start_offset(self) -> int:
         """The first readable offset in the segments on this disk (KIP-405's local log start
-        offset). Use it to read, measure or truncate these files. It equals ``start_offset`` as long
-        as only the segments below that offset are removed."""
-        return max(self.start_offset, self.segments.all[0].base_offset)
+        offset). Use it to read, measure or truncate these files."""
+        return max(self.start_offset, self.evicted_end, self.segments.all[0].base_offset)
+
+    @property
+    def has_evicted(self) -> bool:
+        """True if the first records of the log are only in the archive."""
+        return self.start_offset < self.evicted_end
 
     def written_state(self) -> tuple[int, ProducerTable]:
         """Return the written end offset and a copy of the producer state as of that offset."""
@@ -209,15 +222,31 @@ class LogFiles:
             raise self.directory.health.error_for("writing the epoch history", error) from error
         self.epochs = history
 
-    def update_checkpoint(self, start_offset: int | None = None) -> None:
-        """Put the recovery point and the log start offset into the directory's offset checkpoint,
+    def update_checkpoint(self) -> None:
+        """Put the recovery point and the start offsets into the directory's offset checkpoint,
         which is saved later."""
-        start = self.start_offset if start_offset is None else start_offset
-        offsets = CheckpointedOffsets(self.recovery_point, start)
+        offsets = CheckpointedOffsets(self.recovery_point, self.start_offset, self.evicted_end)
         self.directory.offsets.put(self.key.folder_name, offsets)
 
     def save_start_offset(self, offset: int) -> None:
         """Raise the log start offset durably. Raises DiskFullError and DirectoryOfflineError."""
+        self._save_starts(offset, self.evicted_end)
+        # Publish the offset only once it is durable, because followers replicate and persist it.
+        self.start_offset = offset
+
+    def save_evicted(self, part: EvictedPart) -> None:
+        """Raise the local log start offset durably. The leader epochs and the producer snapshot for
+        that offset must be durable already. Raises DiskFullError and DirectoryOfflineError."""
+        self.directory.require_format(TIERED_FORMAT)
+        try:
+            write_evicted(self.directory.files, self.path, part)
+        except OSError as error:
+            raise self.error_for("writing the eviction checkpoint", error) from error
+        self._save_starts(part.start_offset, part.end_offset)
+        self.evicted_newest_ms = part.newest_ms  # It must cover every offset that readers see next.
+        self.evicted_end, self.start_offset = part.end_offset, part.start_offset
+
+    def _save_starts(self, start_offset: int, evicted_end: int) -> None:
         # Make the files durable first. After a crash, a log with a start offset but without a
         # segment file would look complete.
         try:
@@ -225,11 +254,10 @@ class LogFiles:
             self.directory.new_folders.sync()
         except OSError as error:
             raise self.fail_directory("syncing a log's folder", error) from error
-        self.update_checkpoint(start_offset=offset)
+        offsets = CheckpointedOffsets(self.recovery_point, start_offset, evicted_end)
+        self.directory.offsets.put(self.key.folder_name, offsets)
         try:
             self.directory.offsets.save()
         except OSError as error:
             self.update_checkpoint()
             raise self.error_for("writing the log start offset", error) from error
-        # Publish the offset only once it is durable, because followers replicate and persist it.
-        self.start_offset = offset

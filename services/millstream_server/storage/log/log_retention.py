@@ -3,6 +3,8 @@
 ``model/retention.py`` decides which segments are due. The new log start offset is always durable
 before a record is deleted. ``segment_trim.py`` then removes the deleted records that share a
 segment with retained ones. Sizes are bytes on disk.
+
+An *eviction* removes archived segments from the disk, and raises only the local log start offset.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -14,12 +16,14 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from millstream_server.storage.log.append_times import AppendTimes
+from millstream_server.storage.log.chunks import ChunkFinder
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.segment_trim import SegmentTrimmer
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.retention import (
     Expired,
     LogPart,
@@ -42,7 +46,7 @@ T = TypeVar("T")
 
 
 class LogRetention:
-    """Advances the log start offset of one log. The methods run on the writer thread."""
+    """Advances the start offsets of one log. The methods run on the writer thread."""
 
     def __init__(
         self, files: LogFiles, writer: LogWriter, cleaner: LogCleaner, times: AppendTimes
@@ -65,6 +69,8 @@ class LogRetention:
         files = self._files
         files.check()
         config = files.config if by_size else replace(files.config, retention_bytes=None)
+        if files.has_evicted:  # A local segment's age says nothing certain about older records.
+            config = replace(config, retention_ms=None)
         try:
             self._roll_if_due(now_ms)
             before = files.segments.size_bytes
@@ -104,6 +110,72 @@ class LogRetention:
             self._advance_start(offset)
         return files.start_offset
 
+    # -- eviction --------------------------------------------------------------------------------
+    def retain_locally(self, now_ms: int, archived_end: int, lasting_bytes: int | None) -> int:
+        """Evict the segments below ``archived_end`` that exceed the local retention. Returns the
+        number of bytes removed. More segments may be due if that is not 0. Raises StorageError."""
+        files, config = self._files, self._files.config
+        files.check()
+        rolled, log_bytes = files.segments.all[:-1], self.counted_bytes(lasting_bytes)
+        numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
+        facts = (self._facts(rolled, number, now_ms) for number in numbers)
+        offset = start_after_retention(
+            self._as_counted(rolled, facts, log_bytes),
+            log_bytes,
+            replace(
+                config,
+                retention_ms=config.local_retention_ms,
+                retention_bytes=config.local_retention_bytes,
+            ),
+            start_offset=0,
+            end_offset=archived_end,
+            now_ms=now_ms,
+        )
+        return self.evict_before(offset)
+
+    def segments_below(self, offset: int) -> list[Segment]:
+        """Return the rolled segments that end at or below an offset. Any thread may call this."""
+        rolled = self._files.segments.all[:-1]
+        return list(takewhile(lambda segment: segment.tail.next_offset <= offset, rolled))
+
+    def evictable_parts(self, archived_end: int, now_ms: int) -> list[LogPart]:
+        """Describe the oldest segments below ``archived_end``. Raises StorageError."""
+        self._files.check()
+        segments = self.segments_below(archived_end)[:_RETAINED_AT_ONCE]
+        found = (self._facts(segments, number, now_ms) for number in range(len(segments)))
+        return [
+            LogPart(facts.end_offset, facts.size_bytes, facts.append_timestamp_ms)
+            for facts in found
+        ]
+
+    def evict_before(self, offset: int) -> int:
+        """Evict the rolled segments that end at or below an offset, up to which the log must be
+        archived. Returns the number of bytes removed. Raises StorageError."""
+        files = self._files
+        files.check()
+        segments = self.segments_below(offset)
+        if not segments or (end := segments[-1].tail.next_offset) <= files.start_offset:
+            return 0
+        if files.recovery_point < end:
+            self._writer.flush()
+        part = EvictedPart.of(files.epochs, files.start_offset, end, self._newest_ms(segments))
+        size_bytes = sum(segment.disk_bytes for segment in segments)
+        self._remove_below(end, partial(self._save_evicted, part))
+        return size_bytes
+
+    def _newest_ms(self, segments: Sequence[Segment]) -> int | None:
+        """Return an upper bound for the timestamps up to the end of the oldest segments."""
+        files = self._files
+        for segment in segments:
+            self._read(segment, partial(segment.load_times, segment.tail.next_offset))
+        newest_ms = ChunkFinder(files).newest_ms(segments)
+        earlier_ms = files.evicted_newest_ms if files.has_evicted else newest_ms
+        return None if newest_ms is None or earlier_ms is None else max(newest_ms, earlier_ms)
+
+    def _save_evicted(self, part: EvictedPart) -> None:
+        self._snapshot_producers(part.end_offset)
+        self._files.save_evicted(part)
+
     # -- sizes -----------------------------------------------------------------------------------
     def counted_bytes(self, lasting_bytes: int | None) -> int:
         """Return the size that counts towards limits. Unsealed bytes beyond ``lasting_bytes`` count
@@ -121,6 +193,19 @@ class LogRetention:
         return size_once_sealed(
             plain_bytes + sealed_bytes, shrinking_bytes, (record_bytes, sealed_bytes)
         )
+
+    def bytes_from(self, offset: int, lasting_bytes: int | None) -> int:
+        """Estimate the part of ``counted_bytes`` from an offset on. Any thread may call this."""
+        sealed_bytes = plain_bytes = sealed_above = plain_above = 0
+        for segment in self._files.segments.all:
+            base, end, size = segment.base_offset, segment.tail.next_offset, segment.disk_bytes
+            above = size * max(0, end - max(base, offset)) // max(1, end - base)
+            if segment.name.is_sealed:
+                sealed_bytes, sealed_above = sealed_bytes + size, sealed_above + above
+            else:
+                plain_bytes, plain_above = plain_bytes + size, plain_above + above
+        counted_plain = max(0, self.counted_bytes(lasting_bytes) - sealed_bytes)
+        return sealed_above + plain_above * counted_plain // max(1, plain_bytes)
 
     def retained_bytes(self, lasting_bytes: int | None = None) -> int:
         """Return ``counted_bytes`` without the deleted batches. Raises StorageError."""
@@ -258,11 +343,19 @@ class LogRetention:
         """Advance the log start offset durably, and then delete the segments below it. Raises
         DiskFullError and DirectoryOfflineError."""
         files = self._files
+        self._remove_below(offset, partial(self._save_start, offset))
+        history = files.epochs.copy()
+        if history.truncate_start(offset):
+            files.save_epochs(history)
+
+    def _remove_below(self, offset: int, save: Callable[[], None]) -> None:
+        """Remove the segments below an offset, after ``save`` has made that offset durable."""
+        files = self._files
         try:
-            self._save_start(offset)
+            save()
         except DiskFullError:
             self._release_space(offset)
-            self._save_start(offset)
+            save()
         with files.lock:
             try:
                 trash = files.segments.remove_below(offset)
@@ -274,12 +367,10 @@ class LogRetention:
             if files.aborted.has_marker_below(first_offset):
                 files.aborted = files.aborted.part(first_offset)
         files.directory.trash.take(trash)
-        history = files.epochs.copy()
-        if history.truncate_start(offset):
-            files.save_epochs(history)
 
     def _save_start(self, offset: int) -> None:
-        self._snapshot_producers(offset)
+        if offset > self._files.evicted_end:
+            self._snapshot_producers(offset)
         self._files.save_start_offset(offset)
 
     def _release_space(self, offset: int) -> None:

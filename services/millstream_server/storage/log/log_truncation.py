@@ -1,13 +1,15 @@
 """Deletes the newest records of a log, when a follower must match its leader (invariant 15)."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
+from millstream_server.storage.checkpoints.eviction_checkpoint import remove_evicted
 from millstream_server.storage.log.append_times import AppendTimes
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.epochs import EpochHistory
-from millstream_server.storage.model.errors import OffsetOutOfRangeError
+from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 
@@ -25,6 +27,10 @@ class LogTruncation:
         """Truncate the records and the epoch history to the batch boundary at or below ``offset``.
         Returns the new log end offset."""
         files = self._files
+        if files.has_evicted and offset < files.evicted_end:
+            # The producer state at that offset is unknown, so the log is replicated again.
+            self.truncate_to(files.evicted_end)
+            return self.restart(min(offset, files.start_offset), Snapshot())
         if offset < files.written_end_offset:
             self._truncate(self._before_reopened_transactions(offset))
         try:
@@ -70,6 +76,7 @@ class LogTruncation:
                     # No record is left in common with the leader, so restart the log (KAFKA-9491).
                     files.start_offset = min(offset, files.start_offset)
                     segments.restart(min(offset, local_start))
+                    files.evicted_end = 0
                 end = segments.active.tail.next_offset
                 self._reset_end(end, self._replay_producers(end))
         except CorruptSegmentError as error:
@@ -90,16 +97,23 @@ class LogTruncation:
         files = self._files
         if offset < files.written_end_offset != files.local_start_offset:
             raise OffsetOutOfRangeError(offset, files.local_start_offset, files.written_end_offset)
-        self._lower_recovery_point(min(offset, files.local_start_offset))
+        local_start = files.local_start_offset
+        self._lower_recovery_point(local_start if files.has_evicted else min(offset, local_start))
         if offset > files.start_offset:
             files.save_start_offset(offset)
         try:
-            files.snapshots.drop_above(-1)
+            had_evicted = files.has_evicted
+            if not had_evicted:  # Otherwise recovery needs a snapshot until the offsets are saved.
+                files.snapshots.drop_above(-1)
             with self._changing_files():
                 files.segments.remove_all()
                 files.start_offset = files.recovery_point = offset
+                files.evicted_end = 0
                 files.update_checkpoint()
                 files.directory.offsets.save()
+                if had_evicted:
+                    files.snapshots.drop_above(-1)
+                    remove_evicted(files.directory.files, files.path)
                 files.segments.restart(offset)
                 self._reset_end(offset, snapshot)
                 files.synced_end_offset = offset
@@ -111,6 +125,45 @@ class LogTruncation:
             # The restart may be half done. Only recovery at the next start can repair that.
             raise files.fail_directory("restarting a log", error) from error
         return offset
+
+    def skip_evicted(self, part: EvictedPart, snapshot: Snapshot) -> int:
+        """Remove all segments and continue the log at the end of ``part``, which is returned.
+
+        The offset checkpoint commits the change, and recovery completes it after a crash. The log
+        start offset never passes that of the leader, or this replica would delete archived records
+        if it became the leader.
+        """
+        files, offset = self._files, part.end_offset
+        if offset <= files.written_end_offset:
+            raise OffsetOutOfRangeError(offset, files.local_start_offset, files.written_end_offset)
+        self._lower_recovery_point(files.local_start_offset)
+        self._save_skipped(part, snapshot)
+        try:
+            with self._changing_files():
+                files.segments.restart(offset)
+                self._reset_end(offset, snapshot)
+                files.synced_end_offset = files.recovery_point = offset
+        except OSError as error:
+            raise files.fail_directory("restarting a log", error) from error
+        files.update_checkpoint()
+        return offset
+
+    def _save_skipped(self, part: EvictedPart, snapshot: Snapshot) -> None:
+        """The leader's epochs also describe this log, and recovery drops those beyond its end."""
+        files, history = self._files, self._files.epochs
+        try:
+            files.snapshots.write(part.end_offset, snapshot, first=files.local_start_offset)
+        except OSError as error:
+            raise files.error_for("writing a producer snapshot", error) from error
+        try:
+            files.save_epochs(EpochHistory(part.epochs))
+            files.save_evicted(part)
+        except StorageError:
+            files.epochs = history
+            files.directory.epochs.put(files.key.folder_name, history)
+            with suppress(OSError):
+                files.snapshots.drop_above(files.written_end_offset)
+            raise
 
     @contextmanager
     def _changing_files(self) -> Iterator[None]:

@@ -19,9 +19,11 @@ earlier recovery that was not reported to the controller (see ``recovery_marker.
 
 A corrupt log is truncated at the corruption only when an operator requests it. Recovery then
 verifies the whole log, including its Parquet files, so a log whose files were restored loses
-nothing. The truncated files are kept in a ``DamagedFolder``.
+nothing. The truncated files are kept in a ``DamagedFolder``. Corrupt records that are archived are
+evicted instead, so the log never ends below its archive.
 """
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
@@ -35,6 +37,11 @@ from millstream_server.storage.checkpoints.compaction_checkpoint import (
     read_compacted,
     remove_compacted,
 )
+from millstream_server.storage.checkpoints.eviction_checkpoint import (
+    EVICTED_FILE,
+    read_evicted,
+    write_evicted,
+)
 from millstream_server.storage.checkpoints.offset_checkpoint import CheckpointedOffsets
 from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
 from millstream_server.storage.checkpoints.recovery_marker import (
@@ -42,6 +49,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
+from millstream_server.storage.log.archived_damage import start_after_damage
 from millstream_server.storage.log.damaged_folder import DamagedFolder
 from millstream_server.storage.log.log_files import LogState
 from millstream_server.storage.log.segment_listing import SegmentListing
@@ -50,6 +58,7 @@ from millstream_server.storage.log.segments import SegmentList
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import LogDamagedError
+from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.health import is_temporary
 from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.names import SegmentName, in_use
@@ -100,6 +109,7 @@ class LogRecovery:
         *,
         clean: bool,
         truncate_corrupt: bool = False,
+        archived_end: int = 0,
         report: Callable[[int], None] = lambda _: None,
         before_truncate: Callable[[], None] = lambda: None,
     ) -> None:
@@ -108,7 +118,7 @@ class LogRecovery:
         ``offsets`` and ``epochs`` are None if the log is new or its checkpoints were lost.
         ``report`` is called with the number of newly scanned bytes. ``before_truncate`` is called
         before a torn tail is truncated. ``truncate_corrupt`` means that an operator has requested
-        truncation at the first corrupt batch.
+        truncation at the first corrupt batch from ``archived_end`` on.
         """
         self._files = files
         self._folder = folder
@@ -116,6 +126,7 @@ class LogRecovery:
         self._offsets = offsets
         self._clean = clean and offsets is not None
         self._truncate_corrupt = truncate_corrupt
+        self._archived_end = archived_end
         self._damaged = DamagedFolder(files, folder)
         self._listing = SegmentListing(files, folder, ())
         self._report = report
@@ -123,6 +134,8 @@ class LogRecovery:
         self._snapshots = ProducerSnapshots(files, folder)
         self._segments: list[Segment] = []
         self._start_offset = offsets.start_offset if offsets else 0
+        self._evicted_end = offsets.evicted_end if offsets else 0
+        self._evicted: EvictedPart | None = None
         self._recovery_point = offsets.recovery_point if offsets else 0
         self._replayed = Snapshot()
         self._known_epochs = epochs
@@ -132,6 +145,14 @@ class LogRecovery:
         self._scanned_bytes = self._unreported_bytes = self._truncated_bytes = 0
         self._lost_tail = False
         self._compacted = NOT_COMPACTED
+
+    @property
+    def _local_start(self) -> int:
+        return max(self._start_offset, self._evicted_end)
+
+    @property
+    def _has_evicted(self) -> bool:
+        return self._start_offset < self._evicted_end
 
     def run(self) -> RecoveredLog:
         """Recover the log. It is ready for appends unless the result reports corruption."""
@@ -155,6 +176,7 @@ class LogRecovery:
             for segment in self._segments:
                 segment.store.retire()
             self._segments = self._segments or [Segment(self._files, self._folder, SegmentName(0))]
+        evicted = self._evicted
         state = LogState(
             SegmentList(self._files, self._folder, self._segments),
             self._start_offset,
@@ -164,6 +186,8 @@ class LogRecovery:
             self._replayed,
             corruption,
             self._compacted,
+            self._evicted_end,
+            evicted.newest_ms if evicted and evicted.end_offset >= self._evicted_end else None,
         )
         return RecoveredLog(
             state,
@@ -184,16 +208,23 @@ class LogRecovery:
             self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
         if COMPACTED_FILE in names:
             self._compacted = read_compacted(self._files, self._folder)
+        if EVICTED_FILE in names:
+            self._load_evicted(segments)
         marker = read_marker(self._files, self._folder) if MARKER_FILE in names else None
         self._lost_tail = marker is not None
         if marker is not None and marker.corruption is not None and not self._truncate_corrupt:
-            self._end_offset = max(marker.corruption.offset, self._start_offset)
+            self._end_offset = max(marker.corruption.offset, self._local_start)
             raise _CorruptionFoundError(marker.corruption)
+        if (
+            self._truncate_corrupt
+            and max(self._archived_end, self._evicted_end) > self._start_offset
+        ):
+            segments = self._evict_damage(self._remove_deleted(segments))
         if not segments:
-            if self._recovery_point > self._start_offset and not self._truncate_corrupt:
+            if self._recovery_point > self._local_start and not self._truncate_corrupt:
                 raise self._corruption_found(self._folder, "all segment files are missing")
             self._load_epochs(0)
-            self._begin_new(self._start_offset)
+            self._begin_new(self._local_start)
             return
         segments = self._remove_deleted(segments)
         bases = [name.base_offset for name in segments]
@@ -201,9 +232,10 @@ class LogRecovery:
             complete_split(self._files, self._folder, segments[0], bases[1])
         self._segments = [self._listing.segment(name) for name in segments]
         if self._offsets is None or self._truncate_corrupt:
-            self._start_offset = max(self._start_offset, bases[0])
+            if not self._has_evicted:
+                self._start_offset = max(self._start_offset, bases[0])
             self._recovery_point = self._end_offset = bases[0]
-        if bases[0] > self._start_offset:
+        if bases[0] > self._local_start:
             path = self._segments[0].store.path
             raise self._corruption_found(path, f"segments below offset {bases[0]} are missing")
         self._recovery_point = max(self._recovery_point, bases[0])
@@ -217,8 +249,41 @@ class LogRecovery:
             self._sync_and_drop_cache(first)
             self._resume(first)
             self._scan(first)
-            if self._end_offset < self._start_offset:
+            if self._end_offset < self._local_start:
                 self._restart_empty()
+
+    def _load_evicted(self, names: list[SegmentName]) -> None:
+        """Read the eviction checkpoint, and restore the start offsets if they were lost."""
+        self._evicted = read_evicted(self._files, self._folder)
+        if self._offsets is None and self._evicted is not None and names:
+            self._evicted_end = names[0].base_offset
+            # The epoch history begins at the log start offset, which may have advanced since.
+            entries = self._known_epochs.entries if self._known_epochs else ()
+            start = max(self._evicted.start_offset, entries[0].start_offset if entries else 0)
+            self._start_offset = min(start, self._evicted_end)
+
+    def _evict_damage(self, names: list[SegmentName]) -> list[SegmentName]:
+        """Set aside the segments up to the last corrupt record that is archived, and return the
+        others. They are set aside too if a gap separates them from the archive."""
+        segments = [self._listing.segment(name) for name in names]
+        start = start_after_damage(segments, self._local_start, self._archived_end)
+        kept = names
+        if start > self._local_start:
+            _, newest = self._snapshots.replay_start(sys.maxsize, start)
+            self._snapshots.write(start, newest.before(start), first=start)
+            history = self._known_epochs or EpochHistory()
+            self._evicted = EvictedPart.of(history, self._start_offset, start, None)
+            write_evicted(self._files, self._folder, self._evicted)
+            self._evicted_end = start
+            kept = [name for name in names if name.base_offset >= start]
+        if kept and kept[0].base_offset > start:
+            kept = []
+        for segment in segments:
+            segment.store.retire()
+        removed = segments[: len(names) - len(kept)]
+        self._damaged.move(path for segment in removed for path in segment.paths)
+        self._files.sync_directory(self._folder)
+        return kept
 
     def _check_sealed_files(self) -> None:
         missing = min(self._listing.missing(self._segments), default=None)
@@ -239,28 +304,30 @@ class LogRecovery:
         return current
 
     def _remove_deleted(self, names: list[SegmentName]) -> list[SegmentName]:
-        """Delete the segments below the log start offset, and return the others. They were renamed
-        for deletion, but a crash lost the renames."""
-        while len(names) > 1 and names[1].base_offset <= self._start_offset:
+        """Delete the segments below the local log start offset, and return the others. They were
+        renamed for deletion, but a crash lost the renames."""
+        while len(names) > 1 and names[1].base_offset <= self._local_start:
             Segment(self._files, self._folder, names[0]).remove()
             names = names[1:]
         return names
 
     def _begin_new(self, offset: int) -> None:
-        # The existing producer state may come from records that were deleted from this log.
-        self._snapshots.drop_above(-1)
-        self._replayed = Snapshot()
+        if self._has_evicted:
+            _, self._replayed = self._snapshots.replay_start(offset, offset)
+        else:  # The existing producer state may come from records that were deleted from this log.
+            self._snapshots.drop_above(-1)
+            self._replayed = Snapshot()
         segment = Segment(self._files, self._folder, SegmentName(offset))
         segment.create()
         self._files.sync_directory(self._folder)
         self._segments = [segment]
         self._end_offset = offset
-        self._epochs.truncate_start(offset)
+        self._epochs.truncate_start(self._start_offset)
 
     def _restart_empty(self) -> None:
-        """Delete all records and begin an empty log at the log start offset.
+        """Delete all records and begin an empty log at the local log start offset.
 
-        The remaining records all end below the log start offset, because that offset became durable
+        The remaining records all end below that offset, because it became durable
         before the records around it did. Deleted records must not reappear (KAFKA-9491).
         """
         if not self._truncate_corrupt:
@@ -268,7 +335,7 @@ class LogRecovery:
             self._lost_tail = True
         self._truncated_bytes += sum(segment.store.size for segment in self._segments)
         SegmentList(self._files, self._folder, self._segments).remove_all()
-        self._begin_new(self._start_offset)
+        self._begin_new(self._local_start)
 
     def _sync_and_drop_cache(self, first: int) -> None:
         for segment in self._segments[first:]:
@@ -326,6 +393,9 @@ class LogRecovery:
             return
         # Rebuild the epoch history from the batch headers (invariant 15).
         self._epochs = EpochHistory()
+        if self._has_evicted and self._evicted is not None:
+            self._epochs = EpochHistory(self._evicted.epochs)
+            self._epochs.truncate_start(self._start_offset)
         for placed in self._headers(first, self._start_offset):
             self._note_epoch(placed)
 
@@ -498,7 +568,7 @@ class LogRecovery:
             if newest is None and self._end_offset == self._segments[0].base_offset:
                 return True  # The log is empty, so it has no producers.
             if newest is None or newest[0] != self._end_offset:
-                self._snapshots.write(self._end_offset, self._replayed, first=self._start_offset)
+                self._snapshots.write(self._end_offset, self._replayed, first=self._local_start)
         except OSError as error:
             if not is_temporary(error):
                 raise

@@ -34,6 +34,9 @@ class LogConfig(Struct, frozen=True):
     retention_ms: int | None = 7 * 24 * 3600 * 1000
     # The oldest rolled segments are deleted while the log is larger than this. None means no limit.
     retention_bytes: int | None = None
+    # The same two limits for the archived segments on this disk.
+    local_retention_ms: int | None = None
+    local_retention_bytes: int | None = None
     # Retention ignores timestamps that are further in the future than this. A clock that was
     # briefly set to the year 3000 must not keep a segment forever (invariant 36).
     timestamp_ahead_ms_max: int = 3600 * 1000
