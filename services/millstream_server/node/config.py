@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
-from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
+from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
@@ -472,6 +472,44 @@ class NodeConfig(BaseModel):
         ge=0,
         le=19,
     )
+    archive_url: str = _key(
+        "archive.url",
+        "",
+        "The archive of tiered topics: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, "
+        "`az://CONTAINER/PREFIX`, or `file:///FOLDER` that all brokers share. The bucket or folder "
+        "must exist. Credentials come from the cloud's usual environment variables or workload "
+        "identity. Set it on every node. Empty: no archive.",
+    )
+    archive_endpoint: str = _key(
+        "archive.endpoint",
+        "",
+        "The address of a server that is compatible with S3 or Azure, such as "
+        "`http://minio:9000`. Empty: AWS_ENDPOINT_URL or AZURE_STORAGE_ENDPOINT, if set.",
+    )
+    archive_region: str = _key(
+        "archive.region", "", "The region of the S3 bucket. Empty: AWS_REGION, or else us-east-1."
+    )
+    archive_cache_bytes: int = _key(
+        "archive.cache.bytes",
+        _BROKER_DEFAULTS.archive.cache_bytes,
+        "Disk space in the data folder for the parts of the archive that consumers and searches "
+        "have read.",
+        ge=1024 * 1024,
+    )
+    archive_upload_ms: int = _key(
+        "archive.upload.ms",
+        _BROKER_DEFAULTS.archive.upload_ms,
+        "The longest time for which a small sealed segment waits for a merge before it is "
+        "uploaded. A lower value causes more requests to the archive.",
+        ge=1,
+    )
+    archive_delete_delay_ms: int = _key(
+        "archive.delete.delay.ms",
+        _BROKER_DEFAULTS.archive.delete_delay_ms,
+        "How long an object stays in the archive after a merge, retention or a deletion has made "
+        "it unused. It must be longer than your longest SQL query.",
+        ge=1,
+    )
     message_max_bytes: int = _key(
         "message.max.bytes",
         1024 * 1024,
@@ -772,6 +810,20 @@ class NodeConfig(BaseModel):
     def _check_origins(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(checked_origin, value))
 
+    @field_validator("archive_url", "archive_endpoint", "archive_region")
+    @classmethod
+    def _check_archive_location(cls, value: str, info: ValidationInfo) -> str:
+        if value:
+            from millstream_server.archive.store import location
+
+            checks = {
+                "archive_url": location.parse_url,
+                "archive_endpoint": location.check_endpoint,
+                "archive_region": location.check_region,
+            }
+            checks[str(info.field_name)](value)
+        return value.rstrip("/")
+
     @field_validator("console_url")
     @classmethod
     def _check_console_url(cls, value: str) -> str:
@@ -800,6 +852,8 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 "set controller.quorum.voters: nodes without the role metadata need it"
             )
+        if self.archive_endpoint and self.archive_url.startswith(("file:", "gs:")):
+            raise ValueError("archive.endpoint applies only to an archive.url with s3:// or az://")
         if self.message_max_bytes > self.request_max_bytes:
             raise ValueError("message.max.bytes must not exceed request.max.bytes")
         return self

@@ -33,6 +33,8 @@ _CLIENT_VARIABLES = frozenset(
         "PASSWORD",
     }
 )
+# A value of these settings may be invalid because it contains credentials.
+_UNREPEATED_KEYS = ("archive.url", "archive.endpoint")
 _FIRST_ENTRY = "; nodes connect to each other through the first entry of listeners"
 # What replaces Kafka's settings for listeners.
 _KAFKA_ADVICE = {
@@ -184,4 +186,5 @@ def _sentence(error: ValidationError, origins: Mapping[str, str]) -> str:
     if not first["loc"]:
         return text
     key = str(first["loc"][0])
-    return f"{key} = {first['input']!r} (from {origins.get(key, 'default')}): {text}"
+    value = "" if key in _UNREPEATED_KEYS else f" = {first['input']!r}"
+    return f"{key}{value} (from {origins.get(key, 'default')}): {text}"

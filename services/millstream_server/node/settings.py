@@ -9,7 +9,7 @@ from millstream_metadata.default_retention import (
 )
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.alerts.evaluator.config import AlertConfig
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.replicas.config import ArchiveConfig, BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
@@ -217,6 +217,14 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         seal_ms=config.log_seal_ms,
         seal_file_bytes=config.log_seal_file_bytes,
         seal_niceness=config.log_seal_niceness,
+        archive=ArchiveConfig(
+            url=config.archive_url,
+            endpoint=config.archive_endpoint,
+            region=config.archive_region,
+            cache_bytes=config.archive_cache_bytes,
+            upload_ms=config.archive_upload_ms,
+            delete_delay_ms=config.archive_delete_delay_ms,
+        ),
         conversion_workers=max(2, min(_CONVERSION_WORKERS_MAX, processors)),
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,

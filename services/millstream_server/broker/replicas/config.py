@@ -11,6 +11,23 @@ from millstream_server.storage.model.config import LogConfig
 _MIB = 1024 * 1024
 
 
+class ArchiveConfig(Struct, frozen=True):
+    """The settings of the archive. A broker without ``url`` has none."""
+
+    url: str = ""
+    endpoint: str = ""
+    region: str = ""
+    # Disk space for the downloaded parts of archived segments.
+    cache_bytes: int = 1024 * _MIB
+    # How long the upload of a small sealed segment waits for a merge. This bounds the requests of
+    # a quiet partition.
+    upload_ms: int = 900_000
+    # How long an unused object is kept for readers that loaded an earlier manifest.
+    delete_delay_ms: int = 3_600_000
+    # How often the broker checks that the archive has the cluster's marker.
+    check_interval_ms: int = 30_000
+
+
 class BrokerConfig(Struct, frozen=True):
     """The settings of one broker. Call ``validate`` before use."""
 
@@ -124,6 +141,7 @@ class BrokerConfig(Struct, frozen=True):
     seal_file_bytes: int = 256 * _MIB
     # How much lower the priority of the sealing process is than the broker's.
     seal_niceness: int = 19
+    archive: ArchiveConfig = ArchiveConfig()
     # How long the files of a deleted topic are kept before they are removed.
     delete_delay_ms: int = 60_000
     # Appends are rejected when the free space is below the reserve, which is capped at a twentieth

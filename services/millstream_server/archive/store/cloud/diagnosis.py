@@ -1,0 +1,118 @@
+"""Finds the cause of an obstore error, which reveals it only in its text.
+
+That text includes whole URLs and responses, in which S3 and Azure repeat tokens and signatures. So
+only selected parts of it reach a message.
+"""
+
+import html
+import re
+from collections.abc import Sequence
+
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+
+_DETAIL_LENGTH_MAX = 300
+_CODES = {
+    Cause.MISSING_OBJECT: ("NoSuchKey", "BlobNotFound"),
+    Cause.MISSING_BUCKET: ("NoSuchBucket", "ContainerNotFound", "InvalidBucketName"),
+    Cause.CREDENTIALS: (
+        "InvalidAccessKeyId",
+        "SignatureDoesNotMatch",
+        "ExpiredToken",
+        "InvalidToken",
+        "InvalidTokenId",
+        "AuthenticationFailed",
+    ),
+    Cause.DENIED: ("AccessDenied",),
+    Cause.WRONG_REGION: (
+        "PermanentRedirect",
+        "InvalidRegion",
+        "IllegalLocationConstraintException",
+    ),
+    Cause.WRONG_CLOCK: ("RequestTimeTooSkewed",),
+    Cause.FULL: ("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"),
+}
+_STATUSES = {
+    "301": Cause.WRONG_REGION,
+    "401": Cause.CREDENTIALS,
+    "403": Cause.DENIED,
+    "416": Cause.CORRUPT,
+    "507": Cause.FULL,
+}
+_SUMMARIES = {
+    Cause.MISSING_BUCKET: "the bucket does not exist",
+    Cause.CREDENTIALS: "the server rejected the credentials",
+    Cause.DENIED: "access is denied",
+    Cause.WRONG_REGION: "the bucket is in another region",
+    Cause.WRONG_CLOCK: "this machine's clock differs from the server's",
+    Cause.FULL: "the bucket is full",
+    Cause.CORRUPT: "the object is shorter than expected",
+    Cause.FAILED: "the server failed the request",
+}
+_CREDENTIAL_REQUEST = re.compile(
+    r"token request|/latest/(api/token|meta-data/)|//169\.254\.|AssumeRoleWithWebIdentity"
+)
+
+
+def diagnose(text: str, secrets: Sequence[str]) -> StoreError:
+    """Convert the text of an obstore error."""
+    summary, _, debug = text.partition("\n\nDebug source:")
+    status = _find(r"status code: (\d{3}[^:]*)", summary)
+    code = _find(r"(?:<Code>|\(code: )(\w+)", summary)
+    if _CREDENTIAL_REQUEST.search(summary):
+        return StoreError(
+            Cause.CREDENTIALS,
+            "the environment has no keys, and the cloud issued no credentials "
+            f"({code or status or 'no response'})",
+        )
+    if "redirect without LOCATION" in summary:
+        return StoreError(Cause.WRONG_REGION, _SUMMARIES[Cause.WRONG_REGION])
+    if status or code:
+        return _diagnose_response(summary, status, code, secrets)
+    if "HTTP error" in summary:
+        return _diagnose_connection(summary, debug)
+    return StoreError(Cause.FAILED, redacted(summary, secrets))
+
+
+def redacted(text: str, secrets: Sequence[str]) -> str:
+    """Return the start of the first line, without secrets and without the queries of URLs."""
+    for secret in secrets:
+        text = text.replace(secret, "***")
+    return re.sub(r"\?\S+|(?<=://)[^/\s]*@", "", text.partition("\n")[0])[:_DETAIL_LENGTH_MAX]
+
+
+def _diagnose_response(summary: str, status: str, code: str, secrets: Sequence[str]) -> StoreError:
+    message = html.unescape(_find(r"<Message>([^<]*)", summary))
+    cause = next(
+        (cause for cause, codes in _CODES.items() if code in codes),
+        _STATUSES.get(status[:3], Cause.FAILED),
+    )
+    if code == "AuthorizationHeaderMalformed":
+        cause = Cause.WRONG_REGION if "region" in summary else Cause.CREDENTIALS
+    # The response to HEAD has no code. Any other 404 without one may come from a load balancer.
+    if cause is Cause.MISSING_OBJECT or (status[:3] == "404" and "performing HEAD" in summary):
+        return MissingObjectError()
+    if not code and cause is Cause.FAILED:
+        hint = "; it expects https" if "to an HTTPS server" in summary else ""
+        return StoreError(Cause.UNREACHABLE, f"the endpoint responded with {status}{hint}")
+    detail = ": ".join(filter(None, (code or status, redacted(message, secrets).rstrip("."))))
+    return StoreError(cause, f"{_SUMMARIES[cause]} ({detail})")
+
+
+def _diagnose_connection(summary: str, debug: str) -> StoreError:
+    server = _find(r"https?://(?:[^/\s]*@)?([^/?\s]+)", summary) or "the server"
+    if problem := _find(r"InvalidCertificate\(\s*(\w+)", debug):
+        return StoreError(Cause.UNTRUSTED, f"the certificate of {server} is invalid ({problem})")
+    if "InvalidContentType" in debug:
+        reason = "it does not use TLS, so its endpoint must begin with http://"
+    elif "dns error" in debug:
+        reason = "its name cannot be resolved"
+    elif "TimedOut" in debug:
+        reason = "the connection timed out"
+    else:
+        reason = _find(r'Os \{[^}]*message: "([^"]+)"', debug) or "the connection was closed"
+    return StoreError(Cause.UNREACHABLE, f"{server} is unreachable: {reason}")
+
+
+def _find(pattern: str, text: str) -> str:
+    found = re.search(pattern, text)
+    return found[1] if found else ""

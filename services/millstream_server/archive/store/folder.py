@@ -1,0 +1,267 @@
+"""The object store of ``file://`` URLs: a folder on a second disk or a network share.
+
+obstore's local store cannot notice an unmounted share, and creates missing parent folders. Here,
+each request opens the root, checks it, and works relative to that descriptor, so that an unmount
+cannot redirect the request to the disk below the mount point.
+"""
+
+import contextlib
+import errno
+import os
+import posixpath
+import secrets
+import stat
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
+from itertools import accumulate
+
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.interface import Listed, ObjectStore
+from millstream_server.archive.store.source import Source
+from millstream_server.archive.store.threads import StoreThreads
+from millstream_server.runtime.system.interfaces import T
+from millstream_server.runtime.system.platform import sync_all
+from millstream_server.runtime.system.production import SystemFile
+
+# Files are written here and then renamed, so that no reader sees an incomplete object.
+STAGING_FOLDER = ".uploading"
+# A staged file that has not changed for this long was left by a process that crashed.
+_ABANDONED_AFTER_S = 24 * 3600
+_RENAME_ATTEMPTS = 10
+_PAGE_KEYS = 1000
+_FOLDER = os.O_RDONLY | os.O_DIRECTORY
+_MISSING = (FileNotFoundError, NotADirectoryError)
+_CAUSES = {
+    errno.EROFS: Cause.READ_ONLY,
+    errno.EACCES: Cause.DENIED,
+    errno.EPERM: Cause.DENIED,
+    errno.ENOSPC: Cause.FULL,
+    errno.EDQUOT: Cause.FULL,
+    errno.ESTALE: Cause.MISSING_FOLDER,
+    errno.ENOTCONN: Cause.MISSING_FOLDER,
+    errno.ETIMEDOUT: Cause.TIMEOUT,
+}
+
+
+class _SourceReadError(Exception):
+    """Carries the OSError of a local file past the handlers for the folder's errors."""
+
+
+class FolderStore(ObjectStore):
+    """Stores each object as a file below ``path``, and never creates ``path`` itself."""
+
+    def __init__(self, url: str, path: str, timeout_ms: int) -> None:
+        super().__init__(url, timeout_ms)
+        self._path = path
+        # Separate pools, so that reads never wait for uploads.
+        self._readers = StoreThreads("archive-read", 8)
+        self._writers = StoreThreads("archive-write", 8)
+
+    async def close(self) -> None:
+        """See ``ObjectStore``."""
+        self._readers.close()
+        self._writers.close()
+
+    async def _write(self, key: str, source: Source) -> None:
+        try:
+            await self._run(self._writers, partial(_write, key, source, bool(self.marker_key)))
+        except _SourceReadError as error:
+            raise error.args[0] from None
+
+    async def _read(self, key: str) -> bytes:
+        return await self._use_object(key, lambda file: file.read(0, file.size()))
+
+    async def _read_range(self, key: str, position: int, length: int) -> memoryview:
+        return memoryview(await self._use_object(key, lambda file: file.read(position, length)))
+
+    async def _size(self, key: str) -> int:
+        return await self._use_object(key, SystemFile.size)
+
+    async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
+        pending = [folder]
+        while pending:
+            folders, keys = await self._run(self._readers, partial(_scan, pending.pop()))
+            pending += folders
+            keys = [key for key in keys if key > start_after]
+            for start in range(0, len(keys), _PAGE_KEYS):
+                page = keys[start : start + _PAGE_KEYS]
+                yield await self._run(self._readers, partial(_describe, page))
+
+    async def _folders(self, folder: str) -> list[str]:
+        folders, _ = await self._run(self._readers, partial(_scan, folder))
+        return [posixpath.basename(path) for path in folders]
+
+    async def _delete(self, keys: Sequence[str]) -> dict[str, StoreError]:
+        cancelled = threading.Event()
+        try:
+            return await self._run(self._writers, partial(_delete, keys, cancelled))
+        finally:
+            cancelled.set()
+
+    async def _use_object(self, key: str, use: Callable[[SystemFile], T]) -> T:
+        def job(root: int) -> T:
+            with contextlib.suppress(*_MISSING), _opened(key, os.O_RDONLY, root) as descriptor:
+                if stat.S_ISREG(os.fstat(descriptor).st_mode):
+                    return use(SystemFile(descriptor))
+            raise MissingObjectError
+
+        return await self._run(self._readers, job, needs_marker=key != self.marker_key)
+
+    async def _run(
+        self, threads: StoreThreads, job: Callable[[int], T], *, needs_marker: bool = True
+    ) -> T:
+        """Call ``job`` on a thread with the descriptor of the root."""
+
+        def run() -> T:
+            try:
+                with self._root() as root:
+                    if needs_marker and self.marker_key and not _describe([self.marker_key], root):
+                        raise StoreError(
+                            Cause.WRONG_ARCHIVE, f"the folder lacks the marker {self.marker_key}"
+                        )
+                    return job(root)
+            except OSError as error:
+                raise _store_error(error) from None
+
+        return await threads.run(run)
+
+    @contextlib.contextmanager
+    def _root(self) -> Iterator[int]:
+        with contextlib.ExitStack() as stack:
+            try:
+                root = stack.enter_context(_opened(self._path, _FOLDER, None))
+            except _MISSING:
+                raise StoreError(Cause.MISSING_FOLDER, f"there is no folder {self._path}") from None
+            yield root
+
+
+def _store_error(error: OSError) -> StoreError:
+    return StoreError(_CAUSES.get(error.errno or 0, Cause.FAILED), error.strerror or str(error))
+
+
+@contextlib.contextmanager
+def _opened(path: str, flags: int, root: int | None) -> Iterator[int]:
+    descriptor = os.open(path or ".", flags, 0o666, dir_fd=root)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _parents(key: str) -> list[str]:
+    """Return the folders between the root and an object, beginning with the outermost."""
+    return list(accumulate(key.split("/")[:-1], posixpath.join))
+
+
+def _create_folder(folder: str, root: int) -> None:
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(folder, dir_fd=root)
+
+
+def _sync_folder(folder: str, root: int) -> None:
+    with _opened(folder, _FOLDER, root) as descriptor:
+        try:
+            sync_all(descriptor)
+        except OSError as error:
+            # Some network file systems cannot sync folders, because their server does it.
+            if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+                raise
+
+
+def _next_chunk(source: Source) -> bytes:
+    try:
+        return source.read()
+    except OSError as error:
+        raise _SourceReadError(error) from None
+
+
+def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None:
+    _create_folder(STAGING_FOLDER, root)
+    staged = f"{STAGING_FOLDER}/{secrets.token_hex(16)}"
+    try:
+        with _opened(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, root) as descriptor:
+            if removes_abandoned:
+                _remove_abandoned(os.fstat(descriptor).st_mtime, root)
+            file, position = SystemFile(descriptor), 0
+            while chunk := _next_chunk(source):
+                file.write(position, [chunk])
+                position += len(chunk)
+            sync_all(descriptor)
+            file.drop_cache()
+        _rename(staged, key, root)
+    except BaseException:
+        with contextlib.suppress(OSError):
+            os.unlink(staged, dir_fd=root)
+        raise
+    # Another writer may have created any of these folders, and not synced its parent yet.
+    for folder in reversed(["", *_parents(key)]):
+        _sync_folder(folder, root)
+
+
+def _rename(staged: str, key: str, root: int) -> None:
+    for attempts_left in reversed(range(_RENAME_ATTEMPTS)):
+        try:
+            for folder in _parents(key):
+                _create_folder(folder, root)
+            os.replace(staged, key, src_dir_fd=root, dst_dir_fd=root)
+            return
+        except FileNotFoundError:  # A concurrent deletion removed a folder while it was empty.
+            if not attempts_left:
+                raise
+
+
+def _remove_abandoned(now_s: float, root: int) -> None:
+    """Remove old staged files. ``now_s`` comes from the file server's clock, like their times."""
+    _, keys = _scan(STAGING_FOLDER, root)
+    for key in keys:
+        with contextlib.suppress(OSError):
+            if os.stat(key, dir_fd=root).st_mtime < now_s - _ABANDONED_AFTER_S:
+                os.unlink(key, dir_fd=root)
+
+
+def _scan(folder: str, root: int) -> tuple[list[str], list[str]]:
+    """Return the paths of a folder's subfolders and of its files."""
+    folders: list[str] = []
+    keys: list[str] = []
+    with (
+        contextlib.suppress(*_MISSING),
+        _opened(folder, _FOLDER, root) as descriptor,
+        os.scandir(descriptor) as entries,
+    ):
+        for entry in entries:
+            path = f"{folder}/{entry.name}" if folder else entry.name
+            if entry.is_file():
+                keys.append(path)
+            elif entry.is_dir(follow_symlinks=False) and path != STAGING_FOLDER:
+                folders.append(path)
+    return folders, keys
+
+
+def _describe(keys: Sequence[str], root: int) -> list[Listed]:
+    """Describe the objects that exist."""
+    page = []
+    for key in keys:
+        with contextlib.suppress(*_MISSING):
+            found = os.stat(key, dir_fd=root)
+            page.append(Listed(key, found.st_size, found.st_mtime_ns // 1_000_000))
+    return page
+
+
+def _delete(keys: Sequence[str], cancelled: threading.Event, root: int) -> dict[str, StoreError]:
+    errors = {}
+    for key in keys:
+        if cancelled.is_set():
+            raise StoreError(Cause.FAILED, "the deletion was cancelled")
+        try:
+            with contextlib.suppress(*_MISSING):
+                os.unlink(key, dir_fd=root)
+        except OSError as error:
+            errors[key] = _store_error(error)
+    for folder in sorted({"", *(folder for key in keys for folder in _parents(key))}, reverse=True):
+        if folder:
+            with contextlib.suppress(OSError):  # The folder is not empty.
+                os.rmdir(folder, dir_fd=root)
+        with contextlib.suppress(*_MISSING):
+            _sync_folder(folder, root)
+    return errors

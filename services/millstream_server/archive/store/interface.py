@@ -1,0 +1,197 @@
+"""The interface of an object store, with the deadlines, checks and counters of every store."""
+
+import asyncio
+import contextlib
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Sequence
+
+from msgspec import Struct
+
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.source import FilePart, Source, Stored
+
+TIMEOUT_MS = 20_000
+# A transfer's deadline grows with its size, so that a connection of this speed meets it.
+SLOWEST_BYTES_PER_S = 128 * 1024
+_DELETE_KEYS_MAX = 250
+_VERBS = {"put": "write", "get": "read", "head": "find", "list": "list", "delete": "delete"}
+
+
+class Listed(Struct, frozen=True):
+    """An object in a listing. ``modified_ms`` comes from the store's clock."""
+
+    key: str
+    size: int
+    modified_ms: int
+
+
+class StoreCounters:
+    """A store's requests by operation, and the bytes of its completed transfers."""
+
+    def __init__(self) -> None:
+        self.requests = dict.fromkeys(_VERBS, 0)
+        # A missing object is not a failure of the store.
+        self.failures = dict.fromkeys(_VERBS, 0)
+        self.uploaded_bytes = 0
+        self.downloaded_bytes = 0
+
+
+class ObjectStore(ABC):
+    """The objects below a URL, with keys such as ``a/b/c``.
+
+    Every call has a deadline, can be cancelled, and raises StoreError. Writes are atomic, and
+    durable on return.
+    """
+
+    def __init__(self, url: str, timeout_ms: int) -> None:
+        self.url = url
+        self.counters = StoreCounters()
+        # The key of an object that is known to exist. An unmounted share looks like an empty
+        # folder, so a folder without this object fails all requests for other keys.
+        self.marker_key = ""
+        self._timeout_s = timeout_ms / 1000
+
+    async def put(self, key: str, data: bytes) -> None:
+        """Write a small object."""
+        await self._send(key, Source([data]))
+
+    async def upload(self, key: str, parts: Sequence[bytes | FilePart]) -> list[Stored]:
+        """Stream the parts into one object, verify it, and return their sizes and checksums.
+
+        Raises CorruptSourceError or OSError if a local file is at fault.
+        """
+        source = Source(parts)
+        await self._send(key, source)
+        if (size := await self.size(key)) != source.size:
+            self.counters.failures["put"] += 1
+            raise StoreError(
+                Cause.FAILED, f"{self.url}/{key} has {size} bytes after an upload of {source.size}"
+            )
+        return source.stored
+
+    async def get(self, key: str) -> bytes:
+        """Read a small object."""
+        async with self._request("get", key):
+            data = await self._read(key)
+        self.counters.downloaded_bytes += len(data)
+        return data
+
+    async def get_range(self, key: str, position: int, length: int) -> memoryview:
+        """Read exactly ``length`` bytes. An object that ends earlier is corrupt."""
+        if not length:
+            return memoryview(b"")
+        async with self._request("get", key, length):
+            data = await self._read_range(key, position, length)
+            if len(data) != length:
+                raise StoreError(Cause.CORRUPT, "the object is shorter than expected")
+        self.counters.downloaded_bytes += length
+        return data
+
+    async def size(self, key: str) -> int:
+        """Return the size of an object."""
+        async with self._request("head", key):
+            return await self._size(key)
+
+    async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[Listed]:
+        """Yield the objects in a folder and its subfolders whose keys are greater than
+        ``start_after``, in any order. The empty string is the top folder."""
+        folder = folder.removesuffix("/")
+        pages = self._pages(folder, start_after)
+        page_count = 0
+        while True:
+            async with self._request("list", folder, is_counted=not page_count):
+                page = await anext(pages, None)
+            if page is None:
+                return
+            if page_count:
+                self.counters.requests["list"] += 1
+            page_count += 1
+            for listed in page:
+                yield listed
+
+    async def folders(self, folder: str) -> list[str]:
+        """Return the sorted names of a folder's direct subfolders."""
+        folder = folder.removesuffix("/")
+        async with self._request("list", folder):
+            return sorted(await self._folders(folder))
+
+    async def delete(self, keys: Sequence[str]) -> dict[str, StoreError]:
+        """Delete objects, and return an error for each one that may remain, instead of raising it.
+        A missing object counts as deleted."""
+        failed = {key: self._explain("delete", key, _bad_key()) for key in keys if not _is_key(key)}
+        keys = [key for key in keys if key not in failed]
+        for start in range(0, len(keys), _DELETE_KEYS_MAX):
+            try:
+                async with self._request("delete", keys[start]):
+                    errors = await self._delete(keys[start : start + _DELETE_KEYS_MAX])
+            except StoreError as error:
+                return failed | dict.fromkeys(keys[start:], error)
+            self.counters.failures["delete"] += bool(errors)
+            failed |= {key: self._explain("delete", key, error) for key, error in errors.items()}
+        return failed
+
+    @abstractmethod
+    async def close(self) -> None:
+        """Release the store's threads. A request that hangs does not block this."""
+
+    async def _send(self, key: str, source: Source) -> None:
+        with contextlib.closing(source):
+            async with self._request("put", key, source.size):
+                await self._write(key, source)
+        self.counters.uploaded_bytes += source.size
+
+    @contextlib.asynccontextmanager
+    async def _request(
+        self, operation: str, key: str, size: int = 0, *, is_counted: bool = True
+    ) -> AsyncIterator[None]:
+        if not (_is_key(key) or (operation == "list" and not key)):
+            raise self._explain(operation, key, _bad_key())
+        self.counters.requests[operation] += is_counted
+        limit_s = self._timeout_s + size / SLOWEST_BYTES_PER_S
+        try:
+            try:
+                async with asyncio.timeout(limit_s):
+                    yield
+            except TimeoutError:
+                raise StoreError(Cause.TIMEOUT, f"no response within {limit_s:.0f} s") from None
+        except StoreError as error:
+            self.counters.failures[operation] += not isinstance(error, MissingObjectError)
+            raise self._explain(operation, key, error) from None
+
+    def _explain(self, operation: str, key: str, error: StoreError) -> StoreError:
+        return error.prefixed(f"cannot {_VERBS[operation]} {self.url}/{key}")
+
+    @abstractmethod
+    async def _write(self, key: str, source: Source) -> None:
+        """Create or replace an object, unless reading the source fails."""
+
+    @abstractmethod
+    async def _read(self, key: str) -> bytes: ...
+
+    @abstractmethod
+    async def _read_range(self, key: str, position: int, length: int) -> memoryview: ...
+
+    @abstractmethod
+    async def _size(self, key: str) -> int: ...
+
+    @abstractmethod
+    def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]: ...
+
+    @abstractmethod
+    async def _folders(self, folder: str) -> list[str]: ...
+
+    @abstractmethod
+    async def _delete(self, keys: Sequence[str]) -> dict[str, StoreError]:
+        """Return the errors of single keys. Raises StoreError if the whole batch fails."""
+
+
+def _is_key(key: str) -> bool:
+    """Keys also come from stored manifests, and must never lead out of the store."""
+    return key.isprintable() and {"", ".", ".."}.isdisjoint(key.split("/"))
+
+
+def _bad_key() -> StoreError:
+    return StoreError(Cause.CORRUPT, "this is not a valid key")
+
+
+__all__ = ["FilePart", "Listed", "ObjectStore", "StoreCounters", "Stored"]

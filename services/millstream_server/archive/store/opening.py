@@ -1,0 +1,39 @@
+"""Opens the object store that a URL names."""
+
+import os
+from collections.abc import Mapping
+
+from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.folder import FolderStore
+from millstream_server.archive.store.interface import TIMEOUT_MS, ObjectStore
+from millstream_server.archive.store.location import parse_url
+
+
+def open_store(
+    url: str,
+    *,
+    endpoint: str = "",
+    region: str = "",
+    environment: Mapping[str, str] = os.environ,
+    timeout_ms: int = TIMEOUT_MS,
+) -> ObjectStore:
+    """Create a store without sending a request. Raises StoreError.
+
+    For S3, the keys, endpoint and region in ``environment`` override those of the process.
+    """
+    try:
+        location = parse_url(url)
+    except ValueError as error:
+        raise StoreError(Cause.MISCONFIGURED, f"the URL {error}") from None
+    url = url.rstrip("/")
+    if location.scheme == "file":
+        return FolderStore(url, location.path, timeout_ms)
+    # A folder does not need obstore's memory.
+    from millstream_server.archive.store.cloud.bucket import BucketStore
+    from millstream_server.archive.store.cloud.options import client_config, secrets_in
+
+    try:
+        config = client_config(location.scheme, endpoint, region, environment)
+        return BucketStore(url, location, config, secrets_in({**environment, **config}), timeout_ms)
+    except StoreError as error:
+        raise error.prefixed(f"cannot open {url}") from None

@@ -1,0 +1,75 @@
+"""Reads and verifies the content of an upload."""
+
+from collections.abc import Iterator, Sequence
+
+import google_crc32c
+from msgspec import Struct
+
+from millstream_server.archive.store.errors import Cause, CorruptSourceError, StoreError
+from millstream_server.runtime.system.interfaces import File
+
+_CHUNK_BYTES = 1024 * 1024
+
+
+class FilePart(Struct, frozen=True):
+    """The first ``size`` bytes of an open file, and their expected checksum if it is known."""
+
+    file: File
+    size: int
+    crc32c: int | None = None
+
+
+class Stored(Struct, frozen=True):
+    """The size and the checksum of a part that was uploaded."""
+
+    size: int
+    crc32c: int
+
+
+class Source:
+    """The parts of an upload, as a stream of chunks."""
+
+    def __init__(self, parts: Sequence[bytes | FilePart]) -> None:
+        self.size = sum(part.size if isinstance(part, FilePart) else len(part) for part in parts)
+        self.stored: list[Stored] = []
+        self._chunks = self._read_parts(parts)
+        self._is_closed = False
+
+    def read(self) -> bytes:
+        """Return the next chunk, or no bytes once all parts are verified. This blocks on the disk.
+        Raises CorruptSourceError or OSError, and StoreError after ``close``."""
+        self._check_open()
+        chunk = next(self._chunks, b"")
+        # The caller may have closed the file meanwhile, and its descriptor may have been reused.
+        self._check_open()
+        return chunk
+
+    def close(self) -> None:
+        """Make further reads fail, which aborts an upload that is still in progress."""
+        self._is_closed = True
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise StoreError(Cause.FAILED, "the upload was cancelled")
+
+    def _read_parts(self, parts: Sequence[bytes | FilePart]) -> Iterator[bytes]:
+        for part in parts:
+            if isinstance(part, FilePart):
+                yield from self._read_file(part)
+            else:
+                self.stored.append(Stored(len(part), google_crc32c.value(part)))
+                if part:
+                    yield part
+
+    def _read_file(self, part: FilePart) -> Iterator[bytes]:
+        position = crc32c = 0
+        while position < part.size:
+            chunk = part.file.read(position, min(_CHUNK_BYTES, part.size - position))
+            if not chunk:
+                raise CorruptSourceError(f"the file has {position} bytes instead of {part.size}")
+            crc32c = google_crc32c.extend(crc32c, chunk)
+            position += len(chunk)
+            yield chunk
+        if part.crc32c not in (None, crc32c):
+            raise CorruptSourceError("the file does not match its checksum")
+        self.stored.append(Stored(part.size, crc32c))
