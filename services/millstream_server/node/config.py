@@ -382,6 +382,20 @@ class NodeConfig(BaseModel):
         "Default retention.bytes of topics, per partition; -1: no limit.",
         ge=-1,
     )
+    log_local_retention_ms: int = _key(
+        "log.local.retention.ms",
+        604_800_000,
+        "Default local.retention.ms of tiered topics: how long archived records also stay on the "
+        "brokers' disks; -2: the same as retention.ms.",
+        ge=-2,
+    )
+    log_local_retention_bytes: int = _key(
+        "log.local.retention.bytes",
+        -2,
+        "Default local.retention.bytes of tiered topics, per partition; -2: the same as "
+        "retention.bytes.",
+        ge=-2,
+    )
     log_retention_disk_bytes: int = _key(
         "log.retention.disk.bytes",
         -1,

@@ -60,6 +60,8 @@ def topic_configs(config: NodeConfig) -> dict[str, str]:
         "flush.mode": config.flush_mode,
         "retention.ms": str(config.log_retention_ms),
         "retention.bytes": str(config.log_retention_bytes),
+        "local.retention.ms": str(config.log_local_retention_ms),
+        "local.retention.bytes": str(config.log_local_retention_bytes),
         "segment.bytes": str(config.log_segment_bytes),
         "segment.ms": str(config.log_roll_ms),
         "max.message.bytes": str(config.message_max_bytes),

@@ -1,0 +1,186 @@
+"""Binds a cluster to its archive, and checks that this broker's URL still leads to that archive.
+
+The first broker writes a marker with a random id in its name, and then stores the id in the
+metadata. An unmounted share, another bucket, or a folder that the brokers do not share lacks that
+marker. A broker never recreates it.
+"""
+
+import asyncio
+import contextlib
+from random import Random
+
+import msgspec
+import structlog
+
+from millstream_metadata.metadata_version import ARCHIVE_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.loader import ManifestLoader
+from millstream_server.archive.manifests.names import cluster_folder
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.archive.store.probe import probe
+from millstream_server.cluster.archive_calls import bind_archive
+from millstream_server.cluster.metadata_plane import NodePlane
+
+_log = structlog.get_logger()
+_MARKER_VERSION = 1
+_RETRY_S = 2.0
+_POLL_S = 0.1
+# Unlike an outage, these causes show that the URL does not lead to the archived records.
+_ABSENT = (Cause.WRONG_ARCHIVE, Cause.MISSING_BUCKET, Cause.MISSING_FOLDER)
+
+
+def marker_key(cluster_id: str, archive_id: str) -> str:
+    """Return the key of an archive's marker."""
+    return f"{cluster_folder(cluster_id)}/markers/{archive_id}.json"
+
+
+def startup_error(error: StoreError) -> ServiceError:
+    """Return the error with which a node fails to start."""
+    return ServiceError(Reason.INVALID_CONFIG, f"archive.url is unusable: {error}; {error.action}")
+
+
+class ArchiveBinding:
+    """A broker's access to the archive, and the result of its latest checks."""
+
+    def __init__(
+        self, store: ObjectStore, cluster: NodePlane, random: Random, check_interval_ms: int
+    ) -> None:
+        self.store = store
+        self.manifests = ManifestLoader(store)
+        # True if the latest check found the marker.
+        self.usable = False
+        # True if the marker was found, and has not been found missing since. An outage does not
+        # change this, so that a full disk can still evict archived segments.
+        self.allows_local_deletion = False
+        self._cluster = cluster
+        self._interval_s = check_interval_ms / 1000
+        # Names this process's probe, and its marker if the cluster has none yet.
+        self._own_id = random.randbytes(8).hex()
+        self._has_own_marker = False
+        self._is_probed = False
+        self._marker_error: StoreError | None = None
+        self._write_error: StoreError | None = None
+        self._logged_cause: Cause | None = None
+        self._checks_begun = self._newest_result = 0
+        self._checked = asyncio.Event()
+        self._failed = asyncio.Event()
+
+    @property
+    def problem(self) -> StoreError | None:
+        """Why the archive cannot be used, or cannot be written to."""
+        return self._marker_error or self._write_error
+
+    async def confirm(self) -> None:
+        """Check now that the archive has the cluster's marker. Raises StoreError."""
+        image = self._cluster.image
+        if not image.archive.archive_id:
+            raise self.problem or StoreError(Cause.FAILED, "the archive has no marker yet")
+        key = self.store.marker_key = marker_key(image.cluster_id, image.archive.archive_id)
+        number = self._checks_begun = self._checks_begun + 1
+        error = None
+        try:
+            await self.store.get(key)  # The response to HEAD would not name a failure's cause.
+        except MissingObjectError:
+            error = StoreError(
+                Cause.WRONG_ARCHIVE,
+                f"{self.store.url} is not this cluster's archive: it lacks the marker {key}",
+            )
+        except StoreError as caught:
+            error = caught
+        if number > self._newest_result:
+            self._newest_result = number
+            self._note_marker(error)
+        if error is not None:
+            raise error
+
+    async def check_at_startup(self) -> None:
+        """Raise ServiceError if a cluster's first archive is unusable, which is most likely a
+        mistake in the settings. Once a cluster has an archive, an outage must not delay or prevent
+        the start of its nodes. ``run`` must be running, and the node must have a session."""
+        if self._cluster.image.archive.archive_id:
+            return
+        await self._checked.wait()
+        if self.problem is not None and not self._cluster.image.archive.archive_id:
+            raise startup_error(self.problem)
+
+    async def run(self) -> None:
+        """Bind the cluster as soon as its metadata version allows, and keep checking the marker."""
+        while True:
+            if self._cluster.image.archive.archive_id or self._cluster.in_session():
+                await self.check()
+                self._checked.set()
+            if self.problem is not None:
+                await asyncio.sleep(min(_RETRY_S, self._interval_s))
+            elif self.usable:
+                self._failed.clear()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._interval_s):
+                        await self._failed.wait()
+            else:
+                await asyncio.sleep(_POLL_S)
+
+    async def check(self) -> None:
+        """Check the marker, and the permissions until they have been found complete."""
+        with contextlib.suppress(StoreError):
+            if not self._cluster.image.archive.archive_id:
+                await self._prepare()
+            # Nothing is written to a store that may belong to another cluster.
+            await self.confirm()
+            await self._prepare()
+
+    async def _prepare(self) -> None:
+        """Perform the writes that are still due. Raises StoreError."""
+        try:
+            if not self._is_probed:
+                folder = cluster_folder(self._cluster.image.cluster_id)
+                await probe(self.store, f"{folder}/probes/{self._own_id}")
+                self._is_probed = True
+            await self._bind()
+            self._write_error = None
+        except StoreError as error:
+            self._write_error = error
+            raise
+        finally:
+            self._log_change()
+
+    async def _bind(self) -> None:
+        image = self._cluster.image
+        key = marker_key(image.cluster_id, self._own_id)
+        if archive_id := image.archive.archive_id:
+            # Another broker's marker won, and the id in the metadata never changes.
+            if self._has_own_marker and archive_id != self._own_id:
+                self._has_own_marker = bool(await self.store.delete([key]))
+        elif image.metadata_version >= ARCHIVE_VERSION:
+            marker = {
+                "version": _MARKER_VERSION,
+                "cluster_id": image.cluster_id,
+                "archive_id": self._own_id,
+            }
+            self._has_own_marker = True
+            await self.store.put(key, msgspec.json.encode(marker))
+            try:
+                await bind_archive(self._cluster, self._own_id)
+            except ServiceError as error:
+                _log.warning("cannot store the archive's id in the metadata yet", reason=str(error))
+                await asyncio.sleep(min(_RETRY_S, self._interval_s))
+
+    def _note_marker(self, error: StoreError | None) -> None:
+        self._marker_error = error
+        self.usable = error is None
+        if error is None or error.cause in _ABSENT:
+            self.allows_local_deletion = self.usable
+        if error is not None:
+            self._failed.set()
+        self._log_change()
+
+    def _log_change(self) -> None:
+        problem = self.problem
+        cause = None if problem is None else problem.cause
+        if cause is self._logged_cause:
+            return
+        self._logged_cause = cause
+        if problem is None:
+            _log.info("the archive is usable again")
+        else:
+            _log.error("cannot use the archive", reason=str(problem), action=problem.action)
