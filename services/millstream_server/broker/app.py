@@ -2,9 +2,10 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from random import Random
+from typing import TYPE_CHECKING
 
 import structlog
 from prometheus_client import CollectorRegistry
@@ -82,6 +83,10 @@ from millstream_server.storage.model.config import DirectoryConfig
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
 
+if TYPE_CHECKING:
+    from millstream_server.archive.binding import ArchiveBinding
+    from millstream_server.archive.store.interface import ObjectStore
+
 _log = structlog.get_logger()
 # File descriptors reserved for other files: two for each sync thread, and some spares.
 _RESERVED_DESCRIPTORS = 40
@@ -107,11 +112,13 @@ class BrokerApp:
         metrics: CollectorRegistry,
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
+        archive_store: "ObjectStore | None" = None,
         dial: Dial = dial_plaintext,
     ) -> None:
         """Create the broker without starting it. ``path`` is the log directory. ``executor``
         creates an executor with a given name, and defaults to a real thread. ``sealed_jobs``
-        creates a replacement for a pool of worker processes."""
+        creates a replacement for a pool of worker processes. ``archive_store`` replaces the store
+        of ``archive.url``."""
         config.validate()
         self._config = config
         self._identity = identity
@@ -153,6 +160,9 @@ class BrokerApp:
         self._fills = sealed_jobs() if sealed_jobs else fill_workers()
         self._rewrites = sealed_jobs() if sealed_jobs else rewrite_worker(config.seal_niceness)
         self._disk: Disk | None = None
+        self._archive_store = archive_store
+        # The tasks that run only with an archive, by name.
+        self._archive_loops: dict[str, Callable[[], Coroutine[None, None, None]]] = {}
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
         self._shutdown_steps: list[Callable[[], Awaitable[None]]] = []
@@ -253,6 +263,7 @@ class BrokerApp:
             checks=self._thread("batch-check"),
             fills=self._fills,
             rewrites=self._rewrites,
+            archive=self._open_archive() if config.archive.url else None,
         )
         if self._first_usage is not None:
             context.disk.note_first_usage(self._first_usage)
@@ -307,11 +318,31 @@ class BrokerApp:
             self.path,
         )
         self._attach_alerts(search, authorizer)
+        if context.archive is not None:
+            self._attach_archive(context.archive)
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)
+
+    def _open_archive(self) -> "ArchiveBinding":
+        """Raises ServiceError. A broker without an archive does not import its modules."""
+        from millstream_server.archive.binding import ArchiveBinding, startup_error
+        from millstream_server.archive.store.errors import StoreError
+        from millstream_server.archive.store.opening import open_store
+
+        config = self._config.archive
+        try:
+            self._archive_store = store = self._archive_store or open_store(
+                config.url, endpoint=config.endpoint, region=config.region
+            )
+        except StoreError as error:
+            raise startup_error(error) from None
+        return ArchiveBinding(store, self._cluster, self._random, config.check_interval_ms)
+
+    def _attach_archive(self, archive: "ArchiveBinding") -> None:
+        self._archive_loops["broker-checks-archive"] = archive.run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)
@@ -392,7 +423,18 @@ class BrokerApp:
             asyncio.create_task(self._reports.run(), name="broker-reports"),
             asyncio.create_task(self._keeper.run(), name="broker-keeps-in-sync-sets"),
             asyncio.create_task(self._usage.sample_traffic(), name="broker-samples-traffic"),
+            *(asyncio.create_task(run(), name=name) for name, run in self._archive_loops.items()),
         ]
+
+    async def check_archive(self) -> None:
+        """Check the archive once the node has a session. Raises ServiceError."""
+        if (archive := self.replicas.context.archive) is not None:
+            await archive.check_at_startup()
+        elif self._cluster.image.archive.archive_id:
+            _log.warning(
+                "the cluster has an archive, but this broker can neither read it nor upload to it",
+                action="set archive.url, and restart the node",
+            )
 
     async def wait_in_sync(self, timeout_ms: int) -> None:
         """Wait until this node's replicas have rejoined their ISRs after the start, or until the
@@ -459,6 +501,8 @@ class BrokerApp:
         await self._conversion_workers.close()
         await self._fills.close()
         await self._rewrites.close()
+        if self._archive_store is not None:
+            await self._archive_store.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []

@@ -164,10 +164,15 @@ class Node:
     async def become_ready(self) -> None:
         """Wait until the node has caught up, then report that it is ready. A rolling restart stops
         the next node then. A node stays ready even if it falls behind later. Raises NodeStartError
-        if the cluster rejects this node."""
+        if the cluster rejects this node, or if a new archive is unusable."""
         assert self._server is not None
         assert self._view is not None
         await self._take_part(self._view)
+        if self._broker is not None:
+            try:
+                await self._broker.check_archive()
+            except ServiceError as error:
+                raise NodeStartError(str(error)) from None
         if self._metadata is not None:
             await self._wait_until_voting(self._metadata, self._view)
         await self._server.set_serving(*self._services)

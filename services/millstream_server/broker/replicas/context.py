@@ -1,6 +1,7 @@
 """The state that all parts of a broker share. It does not depend on replicas."""
 
 import asyncio
+from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
@@ -19,6 +20,9 @@ from millstream_server.runtime.system.interfaces import Clock, Executor
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.writer import DirectoryWriter
+
+if TYPE_CHECKING:
+    from millstream_server.archive.binding import ArchiveBinding
 
 
 class BrokerContext:
@@ -39,6 +43,7 @@ class BrokerContext:
         checks: Executor,
         fills: SealedJobs,
         rewrites: SealedJobs,
+        archive: "ArchiveBinding | None" = None,
     ) -> None:
         self.config = config
         self.node_id = node_id
@@ -56,6 +61,7 @@ class BrokerContext:
         self.rewrites = rewrites
         self.seal_backlog = SealBacklog(config.seal_ms)
         self.lasting_backlog = LastingBacklog()
+        self.archive = archive
         self.archiving = ArchiveProgress()
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
