@@ -141,6 +141,8 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
             auto_create_topics=config.auto_create_topics_enable,
             auto_create_log_topics=config.auto_create_log_topics_enable,
             topic_configs=topic_configs(config),
+            has_archive=bool(config.archive_url),
+            is_log_topic=log_topics(config).includes,
         ),
     )
 
