@@ -318,7 +318,7 @@ class ReplicatedPartition(_message.Message):
     that offset. A follower with an empty log adopts it, and then restarts the partition.
     """
     archived_end_offset: _builtins.int
-    """Offset up to which the archive is known to match the leader's log. Sent only with records below that offset."""
+    """Offset up to which the archive is known to match the leader's log. Sent only with records that are already committed."""
     frames: _builtins.bytes
     """Framed record batches directly from the leader's segment file: a part of a serialised `Segment`."""
     @_builtins.property

@@ -14,6 +14,7 @@ from millstream_server.broker.replicas.isolation import READ_UNCOMMITTED, Isolat
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
@@ -183,28 +184,20 @@ class Offsets:
         """Delete committed records of a partition that this broker leads, and return the log start
         offset once the whole ISR has deleted them. Raises ServiceError."""
         epoch = replica.state.leader_epoch
-        start = await self._delete_before(replica, before)
+        if before > replica.log.start_offset:
+            # Followers must receive the new offset even if the request is cancelled.
+            await asyncio.shield(self._delete_before(replica, before))
+        start = replica.log.start_offset
         await until_deleted(self._context, replica, before, epoch)
         return start
 
-    async def _delete_before(self, replica: Replica, before: int) -> int:
-        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-
-        def done(start: int | None, error: StorageError | None) -> None:
-            if error is not None:
-                failure = replica.note_failure(error)
-                if not future.done():
-                    future.set_exception(failure)
-                return
-            replica.deliver([])
-            if not future.done():
-                future.set_result(replica.log.start_offset)
-
+    async def _delete_before(self, replica: Replica, before: int) -> None:
         log = replica.log
-        if before <= log.start_offset:
-            return log.start_offset
-        self._context.writer.run(log, partial(log.delete_before, before), done)
-        return await future
+        try:
+            await run_on_writer(self._context.writer, log, partial(log.delete_before, before))
+        except StorageError as error:
+            raise replica.note_failure(error) from error
+        replica.deliver([])
 
 
 def settle_position(position: pb.Position, now_ms: int) -> None:

@@ -2,6 +2,9 @@
 
 The broker chooses the records from its own replicas, and asks their leaders to delete them. It
 names offsets instead of amounts, so retries and the requests of other replicas do not add up.
+
+``eviction.py`` keeps tiered topics within the limit. They do not count here, so that an outage of
+the archive deletes neither their records nor those of other topics.
 """
 
 import asyncio
@@ -16,10 +19,11 @@ from millstream_protocol.v1 import disk_service_pb2 as pb
 from millstream_server.broker.disk_space import limit_plan
 from millstream_server.broker.disk_space.servicer import DiskServicer, is_limited
 from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.broker.replicas.expired_records import measure
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.tiers import evictable_bytes
 from millstream_server.broker.replicas.unsealed import is_in_isr, lasting_bytes
+from millstream_server.broker.replicas.writer_jobs import try_on_writer
 from millstream_server.cluster.fan_out import TOO_OLD
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.text.quantities import format_size
@@ -82,12 +86,17 @@ class DiskLimit:
         context = self._context
         replicas = list(self._replicas.by_key.values())
         limited = [replica for replica in replicas if is_limited(context, replica)]
+        tiered = [replica for replica in replicas if replica.settings.tiering]
         starts = {replica.log.key: replica.log.start_offset for replica in limited}
         now_ms = context.clock.monotonic_ms()
         if any(map(self._is_rejected, limited)):
             self._urgent_until_ms = now_ms + _URGENT_MS
         is_urgent = now_ms < self._urgent_until_ms
         sizes = await self._expected_sizes(replicas, is_urgent=is_urgent)
+        unarchived_bytes = sum(
+            max(0, sizes.pop(replica.log.key) - evictable_bytes(context, replica))
+            for replica in tiered
+        )
         by_topic: Counter[bytes] = Counter()
         for replica in limited:
             by_topic[replica.state.topic_id] += sizes[replica.log.key]
@@ -109,6 +118,11 @@ class DiskLimit:
             return (
                 f"it deletes only from log topics, and other topics use {other}; "
                 "lower their retention, or raise the limit"
+            )
+        if min(0, excess_bytes) + unarchived_bytes > limit_plan.step_bytes(limit):
+            failures.append(
+                f"tiered topics keep {format_size(unarchived_bytes)} until it is archived; "
+                "check that uploads succeed and are not paused, or raise the limit"
             )
         return next(filter(None, failures), "")
 
@@ -136,7 +150,7 @@ class DiskLimit:
             size = log.retention.counted_bytes(lasting)
             if log.retention.has_deleted_offsets:
                 job = partial(log.retention.retained_bytes, lasting)
-                retained = await measure(self._replicas, log, job)
+                retained = await try_on_writer(self._replicas, log, job)
                 size = size if retained is None else min(size, retained)
             sizes[log.key] = size
         return sizes
@@ -156,7 +170,7 @@ class DiskLimit:
                     limit_plan.step_bytes(limit),
                     state.high_watermark,
                 )
-                parts[log.key] = await measure(self._replicas, log, job) or []
+                parts[log.key] = await try_on_writer(self._replicas, log, job) or []
         return [
             pb.DeleteOldestRequest(
                 node_id=self._context.node_id,

@@ -1,6 +1,6 @@
-"""Decides which records to delete when a broker's logs exceed its disk limit. No I/O."""
+"""Decides which records to evict or delete when a broker's logs exceed its disk limit. No I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heapify, heappop, heappush, merge
 from itertools import repeat
 
@@ -42,6 +42,27 @@ def largest_topics(sizes: Mapping[bytes, int], excess_bytes: int) -> dict[bytes,
     return largest
 
 
+def plan_evictions(
+    parts: Mapping[LogKey, Sequence[LogPart]], excess_bytes: int
+) -> dict[LogKey, int]:
+    """Return the local log start offsets that free ``excess_bytes``. The oldest parts of all logs
+    go first, because they are read least."""
+    starts: dict[LogKey, int] = {}
+    for key, part in _oldest_first(parts, parts):
+        if excess_bytes <= 0:
+            break
+        starts[key] = part.end_offset
+        excess_bytes -= part.size_bytes
+    return starts
+
+
+def _oldest_first(
+    parts: Mapping[LogKey, Sequence[LogPart]], keys: Iterable[LogKey]
+) -> Iterator[tuple[LogKey, LogPart]]:
+    keyed = (zip(repeat(key), parts[key]) for key in keys)
+    return merge(*keyed, key=lambda entry: entry[1].append_ms)
+
+
 def plan_deletions(
     sizes: Mapping[bytes, int], parts: Mapping[LogKey, Sequence[LogPart]], excess_bytes: int
 ) -> dict[LogKey, int]:
@@ -50,12 +71,7 @@ def plan_deletions(
     keys: dict[bytes, list[LogKey]] = {topic_id: [] for topic_id in sizes}
     for key in parts:
         keys[key.topic_id].append(key)
-    oldest_first = {
-        topic_id: merge(
-            *(zip(repeat(key), parts[key]) for key in own), key=lambda entry: entry[1].append_ms
-        )
-        for topic_id, own in keys.items()
-    }
+    oldest_first = {topic_id: _oldest_first(parts, own) for topic_id, own in keys.items()}
     largest = [(-size, topic_id) for topic_id, size in sizes.items()]
     heapify(largest)
     starts: dict[LogKey, int] = {}

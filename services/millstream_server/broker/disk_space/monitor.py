@@ -11,6 +11,7 @@ from millstream_server.broker.disk_space.forecast import DiskForecast, Outlook
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.tiers import evictable_bytes
 from millstream_server.cluster.fan_out import TIMEOUT_S, ask_each
 from millstream_server.runtime.rpc.forwarding import forward
 
@@ -69,14 +70,27 @@ class DiskMonitor:
             sizes[log.key.topic_id] += log.size_bytes
         return sizes
 
+    def _evictable_sizes(self) -> Counter[bytes]:
+        sizes: Counter[bytes] = Counter()
+        for replica in self._replicas.by_key.values():
+            if replica.settings.tiering:
+                sizes[replica.state.topic_id] += evictable_bytes(self._context, replica)
+        return sizes
+
     def _sample(self) -> Counter[bytes]:
         disk, sizes = self._context.disk, self._sizes()
         self._sampled_ms = self._context.clock.monotonic_ms()
-        self._forecast.sample(sizes, self._sampled_ms)
+        # Archived segments make way for new records, so they count as free space.
+        evictable, needed = self._evictable_sizes(), sizes.copy()
+        needed.subtract(evictable)
+        self._forecast.sample(needed, self._sampled_ms)
         if disk.total_bytes:
             limit_bytes = None if self._limit.obstacle else self._limit.size_bytes
             self.outlook = self._forecast.outlook(
-                disk.total_bytes, disk.free_bytes, disk.reserve_bytes, limit_bytes
+                disk.total_bytes,
+                disk.free_bytes + evictable.total(),
+                disk.reserve_bytes,
+                limit_bytes,
             )
         return sizes
 

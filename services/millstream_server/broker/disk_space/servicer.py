@@ -16,8 +16,9 @@ _log = structlog.get_logger()
 
 
 def is_limited(context: BrokerContext, replica: Replica) -> bool:
-    """Return True if a disk limit may delete this replica's records."""
-    if replica.internal or replica.settings.cleanup_compact:
+    """Return True if a disk limit may delete this replica's records. Those of a tiered topic are
+    evicted instead, once they are archived."""
+    if replica.internal or replica.settings.cleanup_compact or replica.settings.tiering:
         return False
     return context.config.log_topics.includes(replica.state.topic)
 

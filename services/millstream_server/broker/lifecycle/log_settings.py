@@ -43,6 +43,7 @@ def log_config(
     if settings.cleanup_compact and settings.compaction_lag_ms_max is not None:
         # The active segment is never compacted (KIP-354).
         segment_ms = min(segment_ms, settings.compaction_lag_ms_max)
+    local_retention_ms, local_retention_bytes = settings.local_retention_limits
     flush_ms = settings.flush_ms
     return replace(
         defaults,
@@ -50,6 +51,8 @@ def log_config(
         segment_ms=segment_ms,
         retention_ms=retention_ms,
         retention_bytes=retention_bytes,
+        local_retention_ms=local_retention_ms,
+        local_retention_bytes=local_retention_bytes,
         flush_mode=FlushMode.FSYNC if state.flush_mode == FLUSH_FSYNC else FlushMode.PAGE_CACHE,
         flush_messages=settings.flush_messages,
         background_flush_interval_ms=None

@@ -32,6 +32,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 
 _log = structlog.get_logger()
@@ -300,8 +301,11 @@ class Reconciler:
         """Truncate the log where the corruption starts, and reopen the intact part."""
         key = (topic.topic_id, state.number)
         error = str(replica.log.failure or "no corruption was detected since the broker started")
+        pointer, archived = self.image.archive.pointer(*key), None
+        if pointer is not None and pointer.segment_count and replica.settings.tiering:
+            archived = EpochEnd(pointer.last_epoch, pointer.end_offset)
         log, damaged_folder = await run_job(
-            self._upkeep, partial(self._context.directory.truncate_corrupt_log, *key)
+            self._upkeep, partial(self._context.directory.truncate_corrupt_log, *key, archived)
         )
         fields = self._log_fields(key)
         fields.update(reason=error, start_offset=log.start_offset, end_offset=log.end_offset)

@@ -1,10 +1,11 @@
-"""A broker's periodic tasks: retention, recovery points and the removal of deleted files."""
+"""A broker's periodic tasks: retention, eviction, recovery points and emptying the trash."""
 
 import asyncio
 from functools import partial
 
 import structlog
 
+from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.maintenance.overdue_records import has_overdue_records
 from millstream_server.broker.replicas.jobs import run_job
@@ -38,6 +39,7 @@ class Upkeep:
         self._followed = followed
         self._metrics = metrics
         self._thread = thread
+        self._eviction = Eviction(replicas)
         self._retained_ms = replicas.context.clock.monotonic_ms()
         self._started_ms = replicas.context.clock.wall_ms()
         if not self._context.directory.logs:
@@ -64,6 +66,7 @@ class Upkeep:
         now_ms = context.clock.monotonic_ms()
         context.writer.maintain(now_ms)
         self._reconciler.try_again()
+        is_freeing = context.directory.trash.has_due
         self._metrics.disk_usage = await context.disk.read_usage(self._thread)
         due = now_ms - self._retained_ms >= context.config.retention_interval_ms
         soon = context.directory.retention_due
@@ -77,6 +80,8 @@ class Upkeep:
             replica = self._replicas.by_key.get(key)
             if replica is not None:
                 self._retain(replica)
+        if context.archive is not None:
+            await self._eviction.turn(is_freeing=is_freeing)
 
     async def _inspected(self, keys: list[tuple[bytes, int]]) -> list[tuple[bytes, int]]:
         """Search for overdue records before retention deletes any, and return the logs to which
@@ -130,6 +135,8 @@ class Upkeep:
         # A follower that has sealed less than its leader is larger, and would delete too much.
         by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
         now_ms, end_offset = context.clock.wall_ms(), replica.state.high_watermark
+        if replica.settings.tiering and not replica.state.leading:
+            end_offset = log.start_offset  # Only the leader decides what the archive keeps.
         job = partial(
             log.retain,
             now_ms,

@@ -19,6 +19,7 @@ from millstream_server.broker.replicas.disk_shares import (
     exceeds_share,
     shared_bytes,
     short_below_bytes,
+    tight_below_bytes,
 )
 from millstream_server.broker.replicas.jobs import Submits, run_job
 from millstream_server.broker.replicas.partition import Partition
@@ -257,7 +258,7 @@ class Disk:
     def is_tight(self) -> bool:
         """True if space will soon be short, or the logs are well above the disk limit."""
         is_over_limit = self._appended_bytes > self._over_limit_at_bytes
-        return is_over_limit or self.free_bytes < 2 * short_below_bytes(self.total_bytes)
+        return is_over_limit or self.free_bytes < tight_below_bytes(self.total_bytes)
 
     @property
     def free_bytes(self) -> int:

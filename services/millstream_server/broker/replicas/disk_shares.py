@@ -22,6 +22,11 @@ def short_below_bytes(total_bytes: int) -> int:
     return min(total_bytes * _SHORT_PERCENT // 100, _SHORT_BYTES_MAX)
 
 
+def tight_below_bytes(total_bytes: int) -> int:
+    """Return the free space below which a broker saves space, so that it does not become short."""
+    return 2 * short_below_bytes(total_bytes)
+
+
 def exceeds_share(grown_bytes: int, spare_bytes: int) -> bool:
     """Return True if this growth is too much while ``spare_bytes`` are free above the reserve."""
     return 2 * grown_bytes > spare_bytes

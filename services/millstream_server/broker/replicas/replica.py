@@ -101,6 +101,8 @@ class Replica:
         self.state = state
         self.log = log
         self.settings = settings
+        # A leader epoch, and the offset up to which the archive matches that leader's log.
+        self.leader_archived_end = (-1, 0)
         self.counters = counters
         # True for internal topics.
         self.internal = False

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
+from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import StorageError
@@ -23,3 +24,15 @@ async def run_on_writer(writer: DirectoryWriter, log: Log, job: Callable[[], T])
 
     writer.run(log, job, done)
     return await finished
+
+
+async def try_on_writer(replicas: Replicas, log: Log, job: Callable[[], T]) -> T | None:
+    """Like ``run_on_writer``, but report a failure to the log's replica and return None."""
+    if log.failure is not None:
+        return None
+    try:
+        return await run_on_writer(replicas.context.writer, log, job)
+    except StorageError as error:
+        if (replica := replicas.by_key.get(log.key)) is not None:
+            replica.note_failure(error)
+        return None

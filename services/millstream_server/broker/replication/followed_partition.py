@@ -346,6 +346,8 @@ class FollowedPartition:
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_S)
             return
+        if archived_end := push.archived_end_offset:
+            self.replica.leader_archived_end = self.leader_epoch, archived_end
         for run in runs:
             self._runs.append((run, lane, size if run is runs[-1] else 0))
         self._end = run.end_offset

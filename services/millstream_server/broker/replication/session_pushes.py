@@ -10,6 +10,7 @@ from millstream_server.broker.replicas.push_queue import PushedPartition, PushQu
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import from_within, read_run
+from millstream_server.broker.replicas.tiers import archived_end
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import (
@@ -104,7 +105,11 @@ class FollowerCursor(PushedPartition):
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
         producers = self._producers() if self.is_new else b""
         progress = self.take_progress()
-        entry = push_entry(self.key, transfer, previous_epoch, run.data, *progress, producers)
+        is_behind = transfer.next_offset < replica.state.high_watermark
+        archived = archived_end(self._pushes.context, replica) if is_behind else None
+        entry = push_entry(
+            self.key, transfer, previous_epoch, run.data, *progress, producers, archived
+        )
         transfer.pushed(run.next_offset)
         self.is_new = False
         return entry
@@ -201,7 +206,7 @@ class SessionPushes:
     """Builds the pushes and high watermark updates for both lanes of one session."""
 
     def __init__(self, replicas: Replicas, throttle: ReassignmentThrottle) -> None:
-        context = replicas.context
+        self.context = context = replicas.context
         self._counters = context.counters
         self.lanes = {lane: LaneQueue(lane, replicas, throttle, self._offer) for lane in Lane}
         self._tail = tail = self.lanes[Lane.TAIL]

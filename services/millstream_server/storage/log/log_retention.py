@@ -111,6 +111,18 @@ class LogRetention:
         return files.start_offset
 
     # -- eviction --------------------------------------------------------------------------------
+    def may_exceed_locally(self, now_ms: int) -> bool:
+        """Return False if calling ``retain_locally`` is pointless. Any thread may call this."""
+        config, segments = self._files.config, self._files.segments
+        oldest, limit_ms, limit_bytes = (
+            segments.all[0],
+            config.local_retention_ms,
+            config.local_retention_bytes,
+        )
+        if limit_ms is not None and not 0 <= now_ms - oldest.append_timestamp_ms <= limit_ms:
+            return True
+        return limit_bytes is not None and segments.size_bytes - oldest.disk_bytes >= limit_bytes
+
     def retain_locally(self, now_ms: int, archived_end: int, lasting_bytes: int | None) -> int:
         """Evict the segments below ``archived_end`` that exceed the local retention. Returns the
         number of bytes removed. More segments may be due if that is not 0. Raises StorageError."""
