@@ -1,14 +1,19 @@
 """Small logs with sealed segments, and what their folders contain."""
 
+from collections.abc import Callable, Iterator
+from random import Random
+
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from millstream_server.storage.model.seal_plan import SealPolicy
 from tests.fakes.compacting import keyed_batch
+from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender
 
 UNMERGED = SealPolicy(file_bytes=1, quiet_ms=0)
+CHANGES = {"write", "truncate", "sync", "rename", "remove", "sync_directory"}
 
 
 def append_lines(appender: Appender, batches: int) -> None:
@@ -54,3 +59,19 @@ def stray_files(appender: Appender) -> list[str]:
         for name in names
         if name.endswith(suffixes) and f"{appender.folder}/{name}" not in used
     ]
+
+
+def crashes_during(files: MemoryFiles, job: Callable[[], object]) -> Iterator[MemoryFiles]:
+    """Yield the disks that a kill or a power failure may leave, before each change that a job
+    makes and after the last."""
+    moments: list[MemoryFiles] = []
+    files.before = lambda operation: moments.append(files.copy()) if operation in CHANGES else None
+    job()
+    files.before = None
+    random = Random(1)
+    for moment in [*moments, files.copy()]:
+        for keep in (0.0, 0.5, 0.5):
+            disk = moment.copy()
+            disk.power_loss(random, keep)
+            yield disk
+        yield moment

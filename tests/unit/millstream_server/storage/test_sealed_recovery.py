@@ -1,8 +1,6 @@
 """A log with sealed segments survives a crash at any step, and notices every lost file."""
 
-from collections.abc import Callable, Iterator
 from functools import partial
-from random import Random
 
 import pytest
 
@@ -12,28 +10,17 @@ from millstream_server.storage.model.errors import LogDamagedError
 from millstream_server.storage.model.seal_plan import RewriteKind
 from millstream_server.storage.segment.names import SegmentName, in_use
 from tests.fakes.compacting import keyed_batch, rows_of
-from tests.fakes.memory_files import MemoryFiles
-from tests.fakes.sealed_logs import UNMERGED, append_lines, reopened, sealed_log, stray_files
+from tests.fakes.sealed_logs import (
+    CHANGES,
+    UNMERGED,
+    append_lines,
+    crashes_during,
+    reopened,
+    sealed_log,
+    stray_files,
+)
 from tests.fakes.sealing import AT_ONCE, run_plan, seal
 from tests.fakes.storage import TOPIC_ID, Appender
-
-CHANGES = {"write", "truncate", "sync", "rename", "remove", "sync_directory"}
-
-
-def crashes_during(files: MemoryFiles, job: Callable[[], object]) -> Iterator[MemoryFiles]:
-    """Yield the disks that a kill or a power failure may leave, before each change that a job
-    makes and after the last."""
-    moments: list[MemoryFiles] = []
-    files.before = lambda operation: moments.append(files.copy()) if operation in CHANGES else None
-    job()
-    files.before = None
-    random = Random(1)
-    for moment in [*moments, files.copy()]:
-        for keep in (0.0, 0.5, 0.5):
-            disk = moment.copy()
-            disk.power_loss(random, keep)
-            yield disk
-        yield moment
 
 
 def rewrite(log: Log, kind: RewriteKind) -> None:
