@@ -1,14 +1,19 @@
 """Runs a job: in a worker process, or in the process of the simulator or of an offline tool."""
 
 from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.archived import divide, fill_piece
 from millstream_server.sealing.files.job_files import JobError
 from millstream_server.sealing.fill import fill, unseal
 from millstream_server.sealing.parquet.reader import ReadCache
 from millstream_server.sealing.rewrite import rewrite
 from millstream_server.sealing.verify import verify
+from millstream_server.storage.sealed.cached import NotCachedError
 from millstream_server.storage.sealed.jobs import (
+    DivideJob,
     FillJob,
+    FillPieceJob,
     Job,
+    NotCached,
     Result,
     RewriteJob,
     UnsealJob,
@@ -17,12 +22,16 @@ from millstream_server.storage.sealed.jobs import (
 
 
 def run_job(job: Job, files: Files, cache: ReadCache | None = None) -> Result:
-    """Run a job, and return ``Failed`` if a file fails. Only fills use the cache, because the other
+    """Run a job, and return ``Failed`` if a file fails. Only reads use the cache, because the other
     jobs must verify what is on the disk."""
     try:
         match job:
             case FillJob():
                 return fill(job, files, cache)
+            case DivideJob():
+                return divide(job, files, cache)
+            case FillPieceJob():
+                return fill_piece(job, files, cache)
             case RewriteJob():
                 return rewrite(job, files)
             case UnsealJob():
@@ -31,3 +40,5 @@ def run_job(job: Job, files: Files, cache: ReadCache | None = None) -> Result:
                 return verify(job, files)
     except JobError as error:
         return error.result
+    except NotCachedError as error:
+        return NotCached(error.missing)

@@ -92,7 +92,7 @@ class BlockCache:
         """Begin to read from a store."""
         return Lease(self, store)
 
-    def keys(self) -> list[str]:
+    def object_keys(self) -> list[str]:
         """Return the keys of the objects that have cached ranges."""
         return list(dict.fromkeys(file.key for _, file in self._by_file))
 

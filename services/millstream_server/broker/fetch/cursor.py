@@ -97,7 +97,9 @@ class Cursor(PushedPartition):
         # This is ``Reader.aborted``, without the cost of one more call.
         log = replica.log
         if self._isolation is READ_COMMITTED and (
-            log.aborted_between(self.offset, end_offset) or self.offset < log.start_offset
+            log.aborted_between(self.offset, end_offset)
+            or self.offset < log.evicted_end
+            or self.offset < log.start_offset
         ):
             return None
         return run
@@ -121,6 +123,10 @@ class Cursor(PushedPartition):
         if not reader.converts_quickly(replica, run):
             return None
         return reader.to_columnar(replica, run, bytes_max, stop_offset)
+
+    def prepare(self) -> bool:
+        """See ``PushedPartition``."""
+        return self._reader.prepare(self.replica, self.offset)
 
     def readable_bytes(self) -> int:
         """Estimate how many bytes the client may read now."""

@@ -92,6 +92,8 @@ class LocalReading:
                     end_offset = self._reader.end_offset(position.replica, self._isolation)
                     if position.next_offset >= end_offset:
                         continue
+                    if not self._reader.prepare(position.replica, position.next_offset):
+                        continue
                     idle = False
                     decoded = await self._read(position)
                     position.next_offset = decoded.next_offset

@@ -1,4 +1,4 @@
-"""Completes the reads that need a worker to rebuild batches from a sealed segment.
+"""Completes the reads that need a worker to rebuild batches from a sealed or archived segment.
 
 A read waits for its worker on the event loop, so the threads stay free for other reads. It then
 runs again from its beginning, and thus also notices that its segment was replaced or deleted.
@@ -6,8 +6,10 @@ runs again from its beginning, and thus also notices that its segment was replac
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
+
+from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
@@ -24,6 +26,27 @@ from millstream_server.storage.sealed.jobs import Job, Result
 _ATTEMPTS = 3
 # A span is evicted when it has not been used for between one and two of these periods.
 _UNUSED_S = 10
+
+
+class ArchivedFill(Struct, frozen=True):
+    """The counterpart of ``Fill`` for archived records. ``load`` caches a span under ``name``."""
+
+    name: str
+    offset: int
+    is_ahead: bool
+    load: Callable[[], Awaitable[FilledSpan | None]]
+
+
+class UnloadedError(StorageError):
+    """The read must be retried, after archived records have been loaded."""
+
+    def __init__(self, fill: ArchivedFill) -> None:
+        super().__init__("the records are archived, and have not been loaded yet")
+        self.fill = fill
+
+
+# The errors after which ``Filling`` completes a read.
+UNFINISHED = (UnfilledError, UnloadedError)
 
 
 async def run_with_retries(workers: SealedJobs, job: Job) -> Result:
@@ -50,8 +73,8 @@ class Filling:
         self._reads: set[asyncio.Task[None]] = set()
         self._is_evicting = False
 
-    async def finish(self, log: Log, read: Callable[[], T], fill: Fill) -> T:
-        """Return the result of a read that has raised UnfilledError, or raise its exception."""
+    async def finish(self, log: Log, read: Callable[[], T], fill: Fill | ArchivedFill) -> T:
+        """Return the result of a read that is ``UNFINISHED``, or raise its exception."""
         # A read may need several spans at once. Other readers must not evict them while it waits
         # for the next span, or it might never finish.
         held: deque[FilledSpan] = deque()
@@ -69,7 +92,7 @@ class Filling:
                 held.append(filled)
             try:
                 return await run_job(self._context.reads, read_again)
-            except UnfilledError as error:
+            except UNFINISHED as error:
                 fill = error.fill
             finally:
                 self._evict_later()
@@ -78,7 +101,7 @@ class Filling:
         self,
         log: Log,
         read: Callable[[], T],
-        fill: Fill,
+        fill: Fill | ArchivedFill,
         done: Callable[[T | None, BaseException | None], None],
     ) -> None:
         """Like ``finish``, but call ``done`` with the result or the exception."""
@@ -95,17 +118,20 @@ class Filling:
         self._reads.add(task)
         task.add_done_callback(self._reads.discard)
 
-    def _start(self, log: Log, fill: Fill) -> asyncio.Task[FilledSpan | None]:
-        key = fill.job.parquet_path, fill.offset
+    def _start(self, log: Log, fill: Fill | ArchivedFill) -> asyncio.Task[FilledSpan | None]:
+        name = fill.job.parquet_path if isinstance(fill, Fill) else fill.name
+        key = name, fill.offset
         if key not in self._fills:
-            self._fills[key] = asyncio.create_task(self._fill(log, fill), name="fill")
+            self._fills[key] = asyncio.create_task(self._fill(log, name, fill), name="fill")
             self._fills[key].add_done_callback(partial(self._filled, key))
         return self._fills[key]
 
-    async def _fill(self, log: Log, fill: Fill) -> FilledSpan | None:
+    async def _fill(self, log: Log, name: str, fill: Fill | ArchivedFill) -> FilledSpan | None:
         # Another job may have finished since the read has looked.
-        if (span := log.directory.filled.find(fill.job.parquet_path, fill.offset)) is not None:
+        if (span := log.directory.filled.find(name, fill.offset)) is not None:
             return span
+        if isinstance(fill, ArchivedFill):
+            return await fill.load()
         result = await run_with_retries(self._context.fills, fill.job)
         return await run_job(self._context.reads, partial(accept_fill, log, fill, result))
 

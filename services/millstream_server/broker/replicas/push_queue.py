@@ -91,6 +91,11 @@ class PushedPartition(ABC):
         """Read records that are in memory. Return None if the read still needs a thread."""
         return self.read(offset, bytes_max)
 
+    def prepare(self) -> bool:
+        """Return False if the next read must wait for a download, after which the partition is
+        offered again. Raises ServiceError."""
+        return True
+
     @abstractmethod
     def lost(self, error: ServiceError) -> None:
         """The partition can no longer be read on this broker."""
@@ -232,6 +237,8 @@ class PushQueue(Generic[P]):
         offset = cursor.read_offset
         try:
             run = self._reader.read_now(cursor.replica, offset, cursor.read_at_once, offset, size)
+            if run is None and not cursor.prepare():
+                return None
         except ServiceError as error:
             cursor.lost(error)
             return None

@@ -8,7 +8,8 @@ does three things for them:
   it hides aborted batches from a gRPC client, and lists their transactions for a Kafka client.
 - It decides where a read runs. Recent records are read on the event loop, the newest from memory.
   Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
-  (``ColdReads``). A read of sealed records may also wait for a worker (``Filling``).
+  (``ColdReads``). A read of sealed records may also wait for a worker (``Filling``), and one below
+  the local start for the archive (``ArchivedReads``).
 
 Followers use only the third part, because they read up to the log end offset.
 """
@@ -18,13 +19,13 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
-from typing import Generic, TypeVar, TypeVarTuple, cast
+from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, cast
 
 from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.filling import Filling
+from millstream_server.broker.replicas.filling import UNFINISHED, Filling, UnloadedError
 from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
@@ -41,11 +42,15 @@ from millstream_server.broker.replicas.sealed_checks import verify_sealed
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.chunks import Location
-from millstream_server.storage.log.sealed_reads import UnfilledError
+from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
+from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
 from millstream_server.storage.segment.sealed_segment import SealedSegment
+
+if TYPE_CHECKING:
+    from millstream_server.broker.replicas.archived.reads import ArchivedReads
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
@@ -109,6 +114,8 @@ class Reader:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._filling = Filling(context)
+        # The broker sets this if it has an archive.
+        self.archived: ArchivedReads | None = None
 
     # How far a client may read
 
@@ -135,7 +142,10 @@ class Reader:
         size."""
         log = replica.log
         records = min(self.end_offset(replica, isolation), stop_offset) - offset
-        return records * log.record_bytes // max(1, log.written_end_offset - log.local_start_offset)
+        local_start = log.local_start_offset
+        if offset < local_start and (held := self._context.cluster.image.archive.pointer(*log.key)):
+            return records * held.record_bytes // max(1, held.end_offset - held.start_offset)
+        return records * log.record_bytes // max(1, log.written_end_offset - local_start)
 
     # Offset lookups
 
@@ -163,17 +173,36 @@ class Reader:
         """Find the first record below ``latest_offset`` whose timestamp is at least
         ``timestamp_ms``. Raises ServiceError."""
         find = partial(replica.log.find_offset, timestamp_ms, latest_offset, progress={})
-        return await self._look_up(replica, find)
+        local = await self._look_up(replica, find)
+        # The archive comes second, so that it covers what is evicted during the first search.
+        if (end_offset := _archived_end(replica.log, latest_offset)) is None:
+            return local
+        try:
+            lookups = self._archive().lookups
+            return await lookups.find_offset(replica.log, timestamp_ms, end_offset) or local
+        except StorageError as error:
+            raise replica.read_error(error) from None
 
     async def find_max_timestamp(self, replica: Replica, latest_offset: int) -> FoundOffset | None:
         """Find the record with the largest timestamp below ``latest_offset``. Raises
         ServiceError."""
         find = partial(replica.log.find_newest, latest_offset, progress={})
-        return await self._look_up(replica, find)
+        local = await self._look_up(replica, find)
+        if (end_offset := _archived_end(replica.log, latest_offset)) is None:
+            return local
+        try:
+            lookups, low_ms = self._archive().lookups, local.timestamp_ms if local else 0
+            return await lookups.find_newest(replica.log, low_ms, end_offset) or local
+        except StorageError as error:
+            raise replica.read_error(error) from None
 
     async def find_append_time(self, replica: Replica, offset: int) -> int | None:
         """Return the append time of the first record from ``offset`` on that is not aborted, or
-        None if there is none nearby. Raises ServiceError."""
+        None if there is none nearby. Raises ServiceError, also while the archive is down, so that
+        the lag of other partitions is not delayed."""
+        archive = self._context.archive
+        if archive is not None and archive.problem and not self.prepare(replica, offset):
+            raise replica.read_error(StorageError(str(archive.problem)))
         return await self._look_up(replica, partial(self._next_append_ms, replica, offset))
 
     def _next_append_ms(self, replica: Replica, offset: int) -> int | None:
@@ -261,7 +290,7 @@ class Reader:
         try:
             try:
                 return await run_job(self._context.reads, find)
-            except UnfilledError as error:
+            except UNFINISHED as error:
                 return await self._filling.finish(replica.log, find, error.fill)
         except StorageError as error:
             raise replica.read_error(error) from None
@@ -304,14 +333,42 @@ class Reader:
         # Retention and compaction may replace the index during the read. This one is complete below
         # the end offset, and keeps the transactions of every batch that the read can still find.
         index = log.aborted
-        run = read_run(log, offset, bytes_max, min(end_offset, stop_offset), verified=verified)
-        if not run.data and stop_offset < end_offset:
-            run = read_run(log, offset, 1, end_offset, verified=verified)
+        try:
+            # Evicted batches may still be in memory, although the index has lost their aborts.
+            if self.archived is not None and _is_archived(log, offset):
+                run, index = self._read_archived(log, offset, bytes_max, end_offset, stop_offset)
+            else:
+                run = read_run(
+                    log, offset, bytes_max, min(end_offset, stop_offset), verified=verified
+                )
+                if not run.data and stop_offset < end_offset:
+                    run = read_run(log, offset, 1, end_offset, verified=verified)
+        except OffsetOutOfRangeError:
+            if not _is_archived(log, offset):
+                raise
+            run, index = self._read_archived(log, offset, bytes_max, end_offset, stop_offset)
         if replica.settings.was_retyped:
             run = of_one_timestamp_type(run)
         if isolation is READ_COMMITTED and (aborted := index.between(offset, run.next_offset)):
             return replace(run, aborted=aborted)
         return run
+
+    def _read_archived(
+        self, log: Log, offset: int, bytes_max: int, end_offset: int, stop_offset: int
+    ) -> tuple[Run, AbortedIndex]:
+        log.check()
+        read = self._archive().read
+        run, index = read(log, offset, bytes_max, min(end_offset, stop_offset))
+        if not run.data and stop_offset < end_offset:
+            return read(log, offset, 1, end_offset)
+        return run, index
+
+    def _archive(self) -> "ArchivedReads":
+        if self.archived is None:
+            raise StorageError(
+                f"the records are archived, but node {self._context.node_id} has no archive.url"
+            )
+        return self.archived
 
     def converts_quickly(self, replica: Replica, run: Run) -> bool:
         """Return True if ``to_columnar`` is fast enough for the event loop. Any thread."""
@@ -367,6 +424,14 @@ class Reader:
 
     # Where a read runs
 
+    def prepare(self, replica: Replica, offset: int) -> bool:
+        """Return False if a read at ``offset`` would wait for the archive. The download then runs
+        in the background, and calls ``moved`` on the replica's readers. Raises ServiceError if it
+        has just failed. A client of several partitions serves the others in the meantime."""
+        if self.archived is None or not _is_archived(replica.log, offset):
+            return True
+        return self.archived.prepare(replica, offset)
+
     def read_now(
         self,
         replica: Replica,
@@ -381,6 +446,8 @@ class Reader:
             return None
         try:
             return read(*arguments)
+        except UnloadedError:
+            return None
         except StorageError as error:
             raise replica.read_error(error) from None
 
@@ -405,7 +472,7 @@ class Reader:
         complete = PoolRead(self._context, replica, charged, done).complete
 
         def complete_or_fill(value: T | None, error: BaseException | None) -> None:
-            if isinstance(error, UnfilledError):
+            if isinstance(error, UNFINISHED):
                 self._filling.finish_then(replica.log, job, error.fill, complete)
             else:
                 complete(value, error)
@@ -429,6 +496,17 @@ class Reader:
         future: asyncio.Future[PoolRead[T]] = asyncio.get_running_loop().create_future()
         self.submit(replica, offset, job, size_of, partial(_set_unless_cancelled, future))
         return (await future).result()
+
+
+def _is_archived(log: Log, offset: int) -> bool:
+    # In this order, so that a concurrent deletion, which raises both, does not look like eviction.
+    return log.local_start_offset > offset >= log.start_offset
+
+
+def _archived_end(log: Log, latest_offset: int) -> int | None:
+    """Return the end of the readable offsets that only the archive has, or None without any."""
+    end_offset = min(log.local_start_offset, latest_offset)
+    return end_offset if log.start_offset < end_offset else None
 
 
 def _set_unless_cancelled(future: asyncio.Future[T], value: T) -> None:

@@ -5,6 +5,7 @@ This reads only the lengths of the frames and a few fields at fixed positions (s
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NoReturn
 
 from msgspec.structs import replace
@@ -21,6 +22,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.model.markers import MARKER_ATTRIBUTES
 from millstream_server.storage.model.run import Run
 
@@ -49,7 +51,8 @@ def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified
 def raise_corruption(log: Log, run: Run) -> NoReturn:
     """Reread the run with verification, so that the log detects the corruption itself and goes
     offline, as it does after any other read."""
-    log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
+    with suppress(OffsetOutOfRangeError):  # The records are archived, or have been deleted.
+        log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
     raise ServiceError(
         Reason.STORAGE_ERROR,
         f"the data read at offset {run.read_offset} is corrupt",

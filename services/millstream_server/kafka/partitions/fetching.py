@@ -137,6 +137,8 @@ class _Fetch(Struct, eq=False):
         missing = self._request.min_bytes
         for replica, partition in self._wanted.items():
             if partition.offset < self._reader.end_offset(replica, self._isolation):
+                if self._reader.archived is not None and not partition.prepare(self._reader):
+                    continue
                 if missing <= 1:
                     return True
                 missing -= max(

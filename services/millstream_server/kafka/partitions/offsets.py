@@ -13,7 +13,7 @@ from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as
 from millstream_server.kafka.protocol.route import Call
 
 # Special values of the requested timestamp.
-_LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL = -1, -2, -3, -4
+_LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL, _LATEST_TIERED = -1, -2, -3, -4, -5
 _FIRST_WITH_OFFSET_NOT_AVAILABLE = 5
 
 
@@ -122,7 +122,12 @@ class OffsetLookups:
         self, replica: Replica, isolation: Isolation, time: int, ends: dict[Replica, int]
     ) -> tuple[int, int]:
         """Return the offset and the timestamp, or -1 for either. Raises ServiceError."""
-        if time in (_EARLIEST, _EARLIEST_LOCAL):
+        if time == _LATEST_TIERED:  # The offset of the last archived record (KIP-1005).
+            pointer = self._context.cluster.image.archive.pointer(*replica.log.key)
+            return (pointer.end_offset - 1 if pointer and pointer.segment_count else -1), -1
+        if time == _EARLIEST_LOCAL:
+            return replica.log.local_start_offset, -1
+        if time == _EARLIEST:
             return replica.log.start_offset, -1
         if time == _LATEST:
             on_arrival = ends.get(replica, 0)
@@ -132,7 +137,7 @@ class OffsetLookups:
             found = await self._reader.find_max_timestamp(replica, latest_offset)
         elif time >= 0:
             found = await self._reader.find_by_timestamp(replica, time, latest_offset)
-        else:  # The other special values refer to tiered storage.
+        else:  # The other special values belong to later versions.
             return -1, -1
         self._context.check_session()
         return (-1, -1) if found is None else (found.offset, found.timestamp_ms)

@@ -25,6 +25,17 @@ class Wanted(Struct):
     offset: int
     bytes_max: int
     result: fetch.PartitionData
+    # Why the archive could not be read. The request keeps waiting for its other partitions, which
+    # also slows down the clients that retry without a pause.
+    error: ServiceError | None = None
+
+    def prepare(self, reader: Reader) -> bool:
+        """Return True if the records can be read without waiting for the archive."""
+        try:
+            return self.error is None and reader.prepare(self.replica, self.offset)
+        except ServiceError as error:
+            self.error = error
+            return False
 
 
 class Reading:
@@ -45,6 +56,10 @@ class Reading:
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
         self.failed: list[tuple[Wanted, ServiceError]] = []
+        if reader.archived is not None:
+            unread = self._left
+            self._left = deque(partition for partition in unread if partition.prepare(reader))
+            self.failed = [(partition, partition.error) for partition in unread if partition.error]
 
     def at_once(self) -> bool:
         """Read partitions on the event loop until one needs a thread. Return True if none did."""

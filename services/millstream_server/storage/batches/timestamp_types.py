@@ -45,3 +45,12 @@ def retyped(batch: "IncomingBatch") -> "IncomingBatch":
         base_sequence=header.base_sequence | RETYPED,
     )
     return type(batch)(flagged, parse_header(flagged))
+
+
+def newest_record_ms(header: BatchHeader, log_append_time: bool) -> int | None:
+    """Return the largest timestamp of a batch's records, or None if it has none for consumers.
+    ``log_append_time`` is the topic's original timestamp type."""
+    if not header.record_count or header.is_control:
+        return None
+    by_append = has_append_time(header, log_append_time)
+    return header.append_timestamp_ms if by_append else header.max_timestamp_ms

@@ -11,7 +11,7 @@ from millstream.record import (
     verify_batch,
 )
 from millstream_server.storage.batches.payloads import times_of, uncompressed
-from millstream_server.storage.batches.timestamp_types import has_append_time
+from millstream_server.storage.batches.timestamp_types import has_append_time, newest_record_ms
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
 from millstream_server.storage.log.sealed_reads import read_sealed
@@ -38,11 +38,35 @@ class FoundOffset(NamedTuple):
     timestamp_ms: int
 
 
+class NewestSearch:
+    """Chooses the lookups that find the largest timestamp in a range. The record with the upper
+    bound may be deleted or uncommitted. In that case, they go downwards in growing steps, and then
+    bisect. No I/O."""
+
+    def __init__(self, low_ms: int, high_ms: int) -> None:
+        self._low_ms, self._high_ms, self._step_ms = low_ms, high_ms, 0
+        self.newest: FoundOffset | None = None
+
+    def next_ms(self) -> int | None:
+        """Return the timestamp to look up next, or None if ``newest`` is final."""
+        if self._low_ms > self._high_ms:
+            return None
+        return max(self._high_ms - self._step_ms, (self._low_ms + self._high_ms) // 2)
+
+    def note(self, tried_ms: int, found: FoundOffset | None) -> None:
+        """Record the result of a lookup."""
+        if found is None:
+            self._high_ms, self._step_ms = tried_ms - 1, 4 * self._step_ms + 1
+        else:
+            self.newest, self._low_ms = found, max(tried_ms, found.timestamp_ms) + 1
+
+
 class TimestampSearch:
     """One lookup by timestamp. Any thread except the event loop may run it."""
 
     def __init__(self, files: LogFiles, progress: SearchProgress | None) -> None:
         self._files = files
+        self._by_append = files.config.log_append_time
         self._searched = {} if progress is None else progress
 
     def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
@@ -57,18 +81,10 @@ class TimestampSearch:
         """Return the first record below ``end_offset`` that has the largest timestamp."""
         # This search finds nothing, but loads the largest timestamps of all rolled segments.
         self.find_offset(_AFTER_ALL_MS, end_offset)
-        high_ms = max(map(self._newest_timestamp_ms, self._files.segments.all))
-        # The record with that timestamp may be deleted or uncommitted. In that case, search
-        # downwards in growing steps, and then by bisection.
-        newest, low_ms, step_ms = None, 0, 0
-        while low_ms <= high_ms:
-            tried_ms = max(high_ms - step_ms, (low_ms + high_ms) // 2)
-            found = self.find_offset(tried_ms, end_offset)
-            if found is None:
-                high_ms, step_ms = tried_ms - 1, 4 * step_ms + 1
-            else:
-                newest, low_ms = found, max(tried_ms, found.timestamp_ms) + 1
-        return newest
+        search = NewestSearch(0, max(map(self._newest_timestamp_ms, self._files.segments.all)))
+        while (tried_ms := search.next_ms()) is not None:
+            search.note(tried_ms, self.find_offset(tried_ms, end_offset))
+        return search.newest
 
     def _find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
         files = self._files
@@ -118,7 +134,7 @@ class TimestampSearch:
                 header = placed.header
                 if header.base_offset >= end_offset:
                     return None
-                if not self._may_contain(header, timestamp_ms):
+                if not _may_contain(header, timestamp_ms, self._by_append):
                     continue
                 if isinstance(segment, SealedSegment):
                     self._searched[timestamp_ms] = start = max(start, header.base_offset)
@@ -126,17 +142,12 @@ class TimestampSearch:
                     found = self._find_sealed(segment, timestamp_ms, start, end)
                 elif header.next_offset <= end_offset:
                     batch = file.read(placed.end - header.size, header.size)
-                    found = self._find_in_batch(batch, placed, timestamp_ms, start)
+                    found = _find_in_batch(batch, placed, timestamp_ms, start, self._by_append)
                 else:
                     return None
                 if found is not None:
                     return found
         return None
-
-    def _may_contain(self, header: BatchHeader, timestamp_ms: int) -> bool:
-        by_append = has_append_time(header, self._files.config.log_append_time)
-        newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
-        return newest_ms >= timestamp_ms and header.record_count > 0 and not header.is_control
 
     def _find_sealed(
         self, segment: SealedSegment, timestamp_ms: int, offset: int, end_offset: int
@@ -145,33 +156,51 @@ class TimestampSearch:
         while offset < end_offset and (
             frame := read_sealed(self._files, segment, offset, 1, end_offset)
         ):
-            placed = next(scan_buffer(frame, 0, verify_below=0))
-            header = placed.header
-            if self._may_contain(header, timestamp_ms) and (
-                found := self._find_in_batch(frame[-header.size :], placed, timestamp_ms, offset)
-            ):
+            if found := find_in_frames(frame, timestamp_ms, offset, self._by_append):
                 return found
-            offset = header.next_offset
+            offset = next(scan_buffer(frame, 0, verify_below=0)).header.next_offset
         return None
 
-    def _find_in_batch(
-        self, batch: bytes, placed: PlacedBatch, timestamp_ms: int, start_offset: int
-    ) -> FoundOffset | None:
-        """Return the batch's first record with this timestamp or a later one. Raises
-        CorruptSegmentError."""
+
+def find_in_frames(
+    frames: bytes, timestamp_ms: int, start_offset: int, log_append_time: bool
+) -> FoundOffset | None:
+    """Return the first record from ``start_offset`` on with this timestamp or a later one.
+    ``log_append_time`` is the topic's original timestamp type. Raises CorruptSegmentError."""
+    for placed in scan_buffer(frames, 0, verify_below=0):
         header = placed.header
-        if has_append_time(header, self._files.config.log_append_time):
-            return FoundOffset(max(start_offset, header.base_offset), header.append_timestamp_ms)
-        try:
-            verify_batch(batch, header)
-            deltas, offsets = times_of(uncompressed(batch, header), header)
-        except UnsupportedCodecError:
-            return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
-        except (ValueError, CorruptRecordsError, DecompressionError) as error:
-            raise CorruptSegmentError(placed.position, str(error)) from None
-        for index in range(header.record_count):
-            timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
-            offset = header.base_offset + (offsets[index] if offsets else index)
-            if timestamp >= timestamp_ms and offset >= start_offset:
-                return FoundOffset(offset, timestamp)
-        return None
+        if header.next_offset > start_offset and _may_contain(
+            header, timestamp_ms, log_append_time
+        ):
+            batch = frames[placed.end - header.size : placed.end]
+            if found := _find_in_batch(batch, placed, timestamp_ms, start_offset, log_append_time):
+                return found
+    return None
+
+
+def _may_contain(header: BatchHeader, timestamp_ms: int, log_append_time: bool) -> bool:
+    newest_ms = newest_record_ms(header, log_append_time)
+    return newest_ms is not None and newest_ms >= timestamp_ms
+
+
+def _find_in_batch(
+    batch: bytes, placed: PlacedBatch, timestamp_ms: int, start_offset: int, log_append_time: bool
+) -> FoundOffset | None:
+    """Return the batch's first record with this timestamp or a later one. Raises
+    CorruptSegmentError."""
+    header = placed.header
+    if has_append_time(header, log_append_time):
+        return FoundOffset(max(start_offset, header.base_offset), header.append_timestamp_ms)
+    try:
+        verify_batch(batch, header)
+        deltas, offsets = times_of(uncompressed(batch, header), header)
+    except UnsupportedCodecError:
+        return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
+    except (ValueError, CorruptRecordsError, DecompressionError) as error:
+        raise CorruptSegmentError(placed.position, str(error)) from None
+    for index in range(header.record_count):
+        timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
+        offset = header.base_offset + (offsets[index] if offsets else index)
+        if timestamp >= timestamp_ms and offset >= start_offset:
+            return FoundOffset(offset, timestamp)
+    return None

@@ -9,6 +9,7 @@ from enum import Enum
 from msgspec import Struct, msgpack
 
 from millstream_server.storage.model.aborted import AbortedTransaction
+from millstream_server.storage.sealed.cached import CachedRanges, Missing, Range
 
 
 class SealedPaths(Struct, frozen=True):
@@ -101,6 +102,50 @@ class Filled(Struct, frozen=True, tag=True):
     frames: bytes
 
 
+class DivideJob(Struct, frozen=True, tag=True):
+    """Divides an archived segment into pieces. It reads the outline and the Parquet footer."""
+
+    outline: CachedRanges
+    parquet: CachedRanges
+    base_offset: int
+    end_offset: int
+    # The topic's original timestamp type.
+    log_append_time: bool
+
+
+class Piece(Struct, frozen=True, array_like=True, gc=False):
+    """Batches of an archived segment that are downloaded together: about a row group."""
+
+    base_offset: int
+    end_offset: int
+    # The largest timestamp, or None if the batches have no records.
+    newest_ms: int | None
+    outline: Range
+    rows: Range
+
+
+class Divided(Struct, frozen=True, tag=True):
+    """Pieces that cover exactly the offsets of a segment."""
+
+    pieces: tuple[Piece, ...]
+
+
+class FillPieceJob(Struct, frozen=True, tag=True):
+    """Rebuilds batches from ``offset`` on, until they have ``bytes_min`` or the piece ends."""
+
+    outline: CachedRanges
+    parquet: CachedRanges
+    piece: Piece
+    offset: int
+    bytes_min: int
+
+
+class NotCached(Struct, frozen=True, tag=True):
+    """The job must run again after a download."""
+
+    missing: Missing
+
+
 class VerifyJob(Struct, frozen=True, tag=True):
     """Verifies every byte of a sealed segment, at once or in steps. The step that begins at row
     group 0 includes the outline and the index."""
@@ -144,8 +189,8 @@ class Failed(Struct, frozen=True, tag=True):
     errno: int = 0
 
 
-Job = RewriteJob | UnsealJob | FillJob | VerifyJob
-Result = Rewritten | Unsealed | Filled | Verified | Failed
+Job = RewriteJob | UnsealJob | FillJob | DivideJob | FillPieceJob | VerifyJob
+Result = Rewritten | Unsealed | Filled | Divided | NotCached | Verified | Failed
 
 _JOBS: msgpack.Decoder[Job] = msgpack.Decoder(Job)
 _RESULTS: msgpack.Decoder[Result] = msgpack.Decoder(Result)

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from millstream.record import BatchHeader, CorruptBatchError, parse_header, verify_batch
 from millstream.record.batch import BROKER_BYTES, HEADER_BYTES, read_frame, verify_header_crc
 from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.sealed.manifest import RangeReader
 
 # The most bytes needed to parse a header: frame tag, varint, header, payload tag and varint.
 _HEAD_BYTES = 1 + 5 + HEADER_BYTES + 1 + 5
@@ -53,7 +54,7 @@ class PlacedBatch(NamedTuple):
     end: int
 
 
-def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
+def walk_headers(file: RangeReader, start: int, end: int) -> Iterator[PlacedBatch]:
     """Yield the batches whose frames fill [start, end) of the file. Verifies ``header_crc`` and
     that no offsets are missing between batches, but does not read payloads. Raises
     CorruptSegmentError."""
@@ -101,7 +102,7 @@ def scan_batches(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
     return (placed for placed, _ in read_batches(file, start, end))
 
 
-def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch, bytes]]:
+def read_batches(file: RangeReader, start: int, end: int) -> Iterator[tuple[PlacedBatch, bytes]]:
     """Like ``scan_batches``, but also yield the bytes of each batch."""
     position = start
     wanted = CHUNK_BYTES
