@@ -342,7 +342,12 @@ class BrokerApp:
         return ArchiveBinding(store, self._cluster, self._random, config.check_interval_ms)
 
     def _attach_archive(self, archive: "ArchiveBinding") -> None:
+        from millstream_server.broker.replicas.archived.reads import ArchivedReads
+
         self._archive_loops["broker-checks-archive"] = archive.run
+        reads = ArchivedReads(self.replicas.context, archive, self._thread("archive-cache"))
+        self.replicas.reader.archived = reads
+        self._archive_loops["broker-reads-archive"] = reads.run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)

@@ -24,6 +24,8 @@ class ArchiveConfig(Struct, frozen=True):
     upload_ms: int = 900_000
     # How long an unused object is kept for readers that loaded an earlier manifest.
     delete_delay_ms: int = 3_600_000
+    # A read of archived records fails if no download at all completes for this long.
+    read_stall_ms: int = 5_000
     # How often the broker checks that the archive has the cluster's marker.
     check_interval_ms: int = 30_000
 
