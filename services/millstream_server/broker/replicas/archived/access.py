@@ -28,6 +28,10 @@ _STALLED_SHARE = 0.05
 _DISK_PERCENT_MAX = 5
 
 
+class LostObjectError(StorageError):
+    """The archive responds, but an object of its current manifest is missing or corrupt."""
+
+
 class ArchiveAccess:
     """One broker's way into the archive."""
 
@@ -134,6 +138,7 @@ class ArchiveAccess:
         A missing object may have been replaced, and a corrupt one may have been a bad download. So
         an object counts as lost only if a second attempt fails under an unchanged manifest.
         """
+        failure = f"offset {offset} cannot be read from the archive"
         try:
             try:
                 return await attempt()
@@ -150,11 +155,10 @@ class ArchiveAccess:
                     cluster = self._context.cluster
                     if cluster.in_session() and cluster.image.archive.pointer(*log.key) == pointer:
                         self.problems.report(LostObject(log.key, offset, str(error)))
+                        raise LostObjectError(f"{failure}: {error}") from error
                 raise
         except StoreError as error:
-            raise StorageError(
-                f"offset {offset} cannot be read from the archive: {error}"
-            ) from None
+            raise StorageError(f"{failure}: {error}") from error
 
 
 def not_archived(offset: int) -> StorageError:
