@@ -20,6 +20,8 @@ class ArchiveStatus(Struct, frozen=True):
     # For how long the oldest pending upload has been due. It is 0 while uploads are paused.
     overdue_ms: int = 0
     is_paused: bool = False
+    # True while objects may hold records below the log start offset, as during their grace period.
+    stores_deleted_records: bool = False
     # Why the last attempt failed. It is empty after a success.
     error: str = ""
     # Why archiving is stopped until an operator resumes it.

@@ -30,6 +30,7 @@ from millstream_server.storage.model.seal_plan import (
     SealPolicy,
     SettledSegment,
     choose_rewrite,
+    count_final,
 )
 from millstream_server.storage.sealed.jobs import (
     Failed,
@@ -132,6 +133,8 @@ class LogSealer:
         self._refresh_requests = 0
         # When the last successful trim was planned.
         self._trimmed_ms: int | None = None
+        # The latest plan expects no further merge below this offset.
+        self.final_offset = 0
 
     # -- state: any thread, no I/O ----------------------------------------------------------------
     @property
@@ -210,6 +213,8 @@ class LogSealer:
                     settled.append(self._describe(rolled, number, policy, now_ms, trim_offset))
         except LogChangedError:
             return None
+        final_count = count_final(settled, files.config, policy, now_ms)
+        self.final_offset = rolled[final_count - 1].tail.next_offset if final_count else 0
         choice = choose_rewrite(settled, files.config, policy, now_ms)
         if choice is None:
             self._idle = inputs, range(now_ms, self._next_plan_ms(settled, policy, now_ms))

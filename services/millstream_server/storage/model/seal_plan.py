@@ -85,6 +85,28 @@ def choose_rewrite(
     return next(_due(segments, config, policy, now_ms), None)
 
 
+def count_final(
+    segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
+) -> int:
+    """Return how many of the first segments are sealed, and will not grow by a merge."""
+    count = 0
+    for first, *others in _groups(segments, config, policy):
+        is_followed = count + 1 < len(segments) and segments[count + 1].is_sealed
+        is_old = now_ms - first.first_append_ms >= config.segment_ms
+        is_complete = is_followed or is_old or _is_large(first, config, policy)
+        if others or not (first.is_sealed and is_complete):
+            break
+        count += 1
+    return count
+
+
+def _is_large(segment: SettledSegment, config: LogConfig, policy: SealPolicy) -> bool:
+    return segment.is_sealed and (
+        2 * segment.record_bytes > policy.file_bytes
+        or 2 * segment.disk_bytes > min(config.segment_bytes, policy.disk_bytes)
+    )
+
+
 def _due(
     segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
 ) -> Iterator[Choice]:
@@ -118,9 +140,7 @@ def _groups(
         disk_bytes_max = config.segment_bytes
         if segment.is_sealed:
             disk_bytes_max = min(disk_bytes_max, policy.disk_bytes)
-        is_large = segment.is_sealed and (
-            2 * segment.record_bytes > policy.file_bytes or 2 * segment.disk_bytes > disk_bytes_max
-        )
+        is_large = _is_large(segment, config, policy)
         if group and (
             is_large
             or follows_large

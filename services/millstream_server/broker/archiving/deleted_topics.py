@@ -1,0 +1,85 @@
+"""Removes deleted topics from the archive. The only evidence for that is a topic's tombstone."""
+
+import asyncio
+
+import structlog
+
+from millstream_metadata.archive import DeletedTopic
+from millstream_server.archive.garbage import GracePeriods
+from millstream_server.archive.manifests.names import PartitionFolder, root_of
+from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.rules.conflicts import foreign_heads
+from millstream_server.broker.archiving.rules.timers import Retry
+from millstream_server.cluster.archive_calls import forget_deleted_topics
+
+_log = structlog.get_logger()
+
+
+class DeletedTopics:
+    """Hides a topic from SQL at once, and deletes its objects after the grace period. The available
+    broker with the lowest id does this, but it is harmless if two brokers do."""
+
+    def __init__(self, context: ArchiverContext) -> None:
+        self._context = context
+        self._cluster = context.broker.cluster
+        self._grace: GracePeriods[bytes] = GracePeriods(context.config.delete_delay_ms)
+        self._hidden: set[bytes] = set()
+        self._retries: dict[bytes, Retry] = {}
+
+    async def run(self) -> None:
+        """Follow the tombstones until the task is cancelled."""
+        context = self._context
+        while True:
+            await asyncio.sleep(context.interval_ms / 1000)
+            topics, now_ms = self._own_tombstones(), context.clock.monotonic_ms()
+            self._retries = {key: self._retries.get(key) or Retry() for key in topics}
+            self._hidden.intersection_update(topics)
+            self._grace.observe(self._hidden, now_ms)
+            due = set(self._grace.due(now_ms))
+            for topic_id, topic in topics.items():
+                has_work = topic_id in due or topic_id not in self._hidden
+                if has_work and context.archive.usable and now_ms >= self._retries[topic_id].at_ms:
+                    await self._try_to_remove(topic_id, topic)
+            reasons = (retry.reason for retry in self._retries.values())
+            context.broker.archiving.cleanup_error = next(filter(None, reasons), "")
+
+    def _own_tombstones(self) -> dict[bytes, DeletedTopic]:
+        image = self._cluster.image
+        available = (node_id for node_id, node in image.nodes.items() if node.may_lead)
+        is_responsible = min(available, default=None) == self._context.broker.node_id
+        return dict(sorted(image.archive.deleted_topics.items())) if is_responsible else {}
+
+    async def _try_to_remove(self, topic_id: bytes, topic: DeletedTopic) -> None:
+        retry = self._retries[topic_id]
+        try:
+            await self._remove(topic_id, topic)
+        except Exception as error:  # noqa: BLE001 - one topic must not stop the others
+            self._context.note_failure(retry, "removing a deleted topic", error, topic=topic.name)
+        else:
+            retry.clear()
+
+    async def _remove(self, topic_id: bytes, topic: DeletedTopic) -> None:
+        context, root = self._context, root_of(self._cluster.image)
+        folders = [PartitionFolder(root, topic.name, topic_id, n) for n in range(len(topic.heads))]
+        await context.archive.confirm()
+        published: list[str] = []
+        for folder, head in zip(folders, topic.heads, strict=True):
+            names = await context.names_in(folder.published_path)
+            if foreign := foreign_heads(names, head):
+                _log.warning(
+                    "a deleted topic stays in the archive, because a copy of this cluster uses it",
+                    topic=topic.name,
+                    path=folder.published_key(foreign[-1]),
+                    action=f"once no cluster needs it, delete the folders named {topic_id.hex()}*",
+                )
+                await forget_deleted_topics(self._cluster, [topic_id])
+                return
+            published += map(folder.published_key, names)
+        await context.delete(published)
+        if topic_id not in self._hidden:
+            self._hidden.add(topic_id)
+            return
+        for folder in folders:
+            await context.delete([*map(folder.key, await context.names_in(folder.path))])
+        await context.archive.confirm()  # An unmounted share would have looked empty.
+        await forget_deleted_topics(self._cluster, [topic_id])

@@ -1,0 +1,148 @@
+"""Runs the archiving of one partition during one leader epoch."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import structlog
+
+from millstream_server.broker.archiving.collecting import Collecting
+from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.led_manifest import LedManifest
+from millstream_server.broker.archiving.resuming import resume
+from millstream_server.broker.archiving.retention import Retention
+from millstream_server.broker.archiving.rules.conflicts import ConflictError
+from millstream_server.broker.archiving.rules.timers import Retry
+from millstream_server.broker.archiving.trimming import Trimming
+from millstream_server.broker.archiving.uploading import Uploading
+from millstream_server.broker.replicas.archive_status import ArchiveStatus
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.storage.model.errors import LogGoneError, StorageError
+
+_log = structlog.get_logger()
+
+
+class _Step(NamedTuple):
+    """A kind of work. Each backs off by itself, so that a failing trim does not stop uploads."""
+
+    name: str
+    is_due: Callable[[int], bool]
+    run: Callable[[], Awaitable[None]]
+    retry: Retry
+
+
+class PartitionArchiver:
+    """Runs one step at a time, so every step begins with the current manifest."""
+
+    def __init__(self, context: ArchiverContext, replica: Replica) -> None:
+        self._context = context
+        self._replica = replica
+        self._names = {"topic": replica.state.topic, "partition": replica.state.number}
+        self._working = asyncio.Lock()
+        self._begin()
+
+    def _begin(self) -> None:
+        self.manifest = manifest = LedManifest(self._context, self._replica)
+        self._conflict = ""
+        self._uploading = uploading = Uploading(manifest)
+        retention, trimming = Retention(manifest), Trimming(manifest)
+        collecting = Collecting(manifest)
+        self._steps = (
+            _Step("publishing", lambda _: not manifest.is_published, manifest.publish, Retry()),
+            _Step("uploading", uploading.is_due, uploading.run, Retry()),
+            _Step("retention", retention.is_due, retention.run, Retry()),
+            _Step("trimming", trimming.is_due, trimming.run, Retry()),
+            _Step("deleting unused objects", collecting.is_due, collecting.run, Retry()),
+        )
+
+    def inspect(self) -> ArchiveStatus:
+        """Return the partition's status. This needs no I/O, so it also works while a step hangs."""
+        context, manifest, log = self._context, self.manifest, self._replica.log
+        pointer, now_ms = manifest.pointer, context.clock.monotonic_ms()
+        is_tiered = self._replica.settings.tiering
+        if reason := manifest.contradiction():
+            self._stop(reason)
+        self._uploading.observe(now_ms)
+        errors = [str(context.archive.problem or ""), *(step.retry.reason for step in self._steps)]
+        if self._working.locked():
+            errors.append(context.commits.error)
+        return ArchiveStatus(
+            archived_bytes=pointer.size_bytes if pointer else 0,
+            local_bytes=log.size_bytes,
+            archived_end_offset=pointer.end_offset if pointer else 0,
+            backlog_bytes=log.retention.bytes_from(manifest.next_offset, None) if is_tiered else 0,
+            backlog_ms=self._uploading.appended.age_ms(now_ms) if is_tiered else 0,
+            overdue_ms=self._uploading.overdue.age_ms(now_ms),
+            is_paused=self._replica.settings.uploads_paused,
+            stores_deleted_records=manifest.stores_deleted_records,
+            error=next(filter(None, errors), ""),
+            conflict=self._conflict,
+        )
+
+    def has_work(self) -> bool:
+        """Return True if a step is due, and none is running."""
+        return not self._working.locked() and self._has_due_step()
+
+    def _has_due_step(self) -> bool:
+        return self._may_work() and any(map(self._is_due, self._steps))
+
+    def _may_work(self) -> bool:
+        return not self._conflict and self._context.archive.usable and self.manifest.is_led
+
+    def _is_due(self, step: _Step) -> bool:
+        now_ms = self._context.clock.monotonic_ms()
+        if step is not self._steps[0] and not self.manifest.is_published:
+            return False
+        if not step.is_due(now_ms):
+            step.retry.clear()
+            return False
+        return now_ms >= step.retry.at_ms
+
+    async def work(self) -> None:
+        """Run the steps that are due, for as long as they change the manifest."""
+        async with self._working:
+            head_name = None
+            while head_name != self.manifest.head_name and self._has_due_step():
+                head_name = self.manifest.head_name
+                async with self._context.turns:
+                    for step in self._steps:
+                        if self._may_work() and self._is_due(step):
+                            await self._run(step)
+
+    async def _run(self, step: _Step) -> None:
+        try:
+            await step.run()
+        except ConflictError as error:
+            self._stop(str(error))
+        except Exception as error:  # noqa: BLE001 - one partition must not stop the others
+            self.manifest.needs_sweep = True
+            if isinstance(error, StorageError) and not isinstance(error, LogGoneError):
+                self._replica.note_failure(error)
+            if self.manifest.is_led:
+                self._context.note_failure(step.retry, step.name, error, **self._names)
+        else:
+            step.retry.clear()
+
+    def _stop(self, reason: str) -> None:
+        if not self._conflict:
+            self._conflict = reason
+            _log.error(
+                "archiving is stopped, because the archive does not match the log",
+                reason=reason,
+                action="make sure that no copy of this cluster uses the archive, then run "
+                f"`millstream topic resume-archiving {self._replica.state.topic}`",
+                **self._names,
+            )
+
+    async def resume(self) -> str:
+        """Resolve the conflict, and describe the result. Return an empty string without one."""
+        if not self._conflict:
+            return ""
+        async with self._working:
+            if not self._conflict:
+                return ""
+            result = await resume(self.manifest)
+            self.manifest.check_led()
+            self._begin()
+        _log.warning("archiving was resumed", reason=result, **self._names)
+        return result
