@@ -345,9 +345,21 @@ class BrokerApp:
         from millstream_server.broker.replicas.archived.reads import ArchivedReads
 
         self._archive_loops["broker-checks-archive"] = archive.run
+        self._attach_archiver(archive)
         reads = ArchivedReads(self.replicas.context, archive, self._thread("archive-cache"))
         self.replicas.reader.archived = reads
         self._archive_loops["broker-reads-archive"] = reads.run
+
+    def _attach_archiver(self, archive: "ArchiveBinding") -> None:
+        from millstream_server.broker.archiving.archiver import Archiver
+        from millstream_server.broker.archiving.context import ArchiverContext
+        from millstream_server.broker.archiving.deleted_topics import DeletedTopics
+
+        thread = self._thread("log-archiving")
+        context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
+        self._archive_loops["broker-archives"] = Archiver(context).run
+        self._archive_loops["broker-commits-uploads"] = context.commits.run
+        self._archive_loops["broker-removes-archived-topics"] = DeletedTopics(context).run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)
