@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
+from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
@@ -131,8 +132,8 @@ class ChunkFinder:
         with suppress(CorruptIndexError):
             entry = segment.time_index.last_at_or_below(offset)
             if entry is not None and previous < entry.offset <= offset:
-                return entry.offset, self._by_type(
-                    entry.max_timestamp_ms, entry.append_timestamp_ms
+                return entry.offset, timestamp_by_type(
+                    self._files.config, entry.max_timestamp_ms, entry.append_timestamp_ms
                 )
         return offset, None
 
@@ -140,11 +141,13 @@ class ChunkFinder:
         # ``load_times`` finds no index if compaction replaces the segment at that moment.
         if segment.append_timestamp_ms == NO_TIMESTAMP_MS:
             return None
-        return self._by_type(segment.max_timestamp_ms, segment.append_timestamp_ms)
+        return timestamp_by_type(
+            self._files.config, segment.max_timestamp_ms, segment.append_timestamp_ms
+        )
 
-    def _by_type(self, producer_ms: int, append_ms: int) -> int:
-        """Return the timestamp that applies to this log, or the larger one if both can."""
-        config = self._files.config
-        if config.was_retyped:
-            return max(producer_ms, append_ms)
-        return append_ms if config.log_append_time else producer_ms
+
+def timestamp_by_type(config: LogConfig, producer_ms: int, append_ms: int) -> int:
+    """Return the timestamp that applies to a log, or the larger one if both can."""
+    if config.was_retyped:
+        return max(producer_ms, append_ms)
+    return append_ms if config.log_append_time else producer_ms
