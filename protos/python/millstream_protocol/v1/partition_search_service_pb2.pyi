@@ -233,6 +233,7 @@ class SearchSpanRequest(_message.Message):
     PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
+    IS_ARCHIVED_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     LIST_FIELDS_FIELD_NUMBER: _builtins.int
     LIST_PREFIXED_FIELDS_FIELD_NUMBER: _builtins.int
@@ -274,6 +275,8 @@ class SearchSpanRequest(_message.Message):
     """Try the probes on the hits and on their own candidates, but take no sample."""
     needs_few_hits: _builtins.bool
     """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
+    is_archived: _builtins.bool
+    """The caller knows that the chunk is only in the archive. Otherwise, the leader returns such offsets as remaining, without waiting."""
     list_prefixed_fields: _builtins.bool
     """Also tally each member of `attributes`, `extra` and `message` under its prefixed name, as a duplicate."""
     is_urgent: _builtins.bool
@@ -331,6 +334,7 @@ class SearchSpanRequest(_message.Message):
         probe_without_sample: _builtins.bool = ...,
         needs_few_hits: _builtins.bool = ...,
         series: _abc.Iterable[_builtins.str] | None = ...,
+        is_archived: _builtins.bool = ...,
         signatures: Global___SignatureCounting | None = ...,
         list_fields: _search_fields_pb2.ListFieldsRequest | None = ...,
         list_prefixed_fields: _builtins.bool = ...,
@@ -339,7 +343,7 @@ class SearchSpanRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -459,6 +463,7 @@ class SearchSpanResponse(_message.Message):
     EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
     USAGES_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FAILURE_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
@@ -476,6 +481,8 @@ class SearchSpanResponse(_message.Message):
     """
     has_matches: _builtins.bool
     """The scan passed a record to its collector."""
+    archive_failure: _builtins.str
+    """Why the leader cannot read its archive at present. If set, nothing was scanned, and a later attempt may succeed."""
     @_builtins.property
     def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """The hits in the scanned part, sorted."""
@@ -544,13 +551,14 @@ class SearchSpanResponse(_message.Message):
         excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         has_matches: _builtins.bool = ...,
         usages: _abc.Iterable[Global___ValueUsage] | None = ...,
+        archive_failure: _builtins.str = ...,
         signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
         fields: Global___ScannedFields | None = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -791,6 +799,7 @@ class RemainingSpan(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     BOUND_MS_FIELD_NUMBER: _builtins.int
     BOUND_HAS_NO_NANOS_FIELD_NUMBER: _builtins.int
+    IS_ARCHIVED_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The first offset."""
     end_offset: _builtins.int
@@ -801,6 +810,8 @@ class RemainingSpan(_message.Message):
     """No record of the chunk sorts before this timestamp, in the direction of the search. Unset: not known."""
     bound_has_no_nanos: _builtins.bool
     """`SearchHit.nanos` is zero for all remaining hits with the timestamp `bound_ms`. False: not known."""
+    is_archived: _builtins.bool
+    """The chunk is only in the archive, so its scan mostly waits for downloads."""
     def __init__(
         self,
         *,
@@ -809,10 +820,11 @@ class RemainingSpan(_message.Message):
         size_bytes: _builtins.int = ...,
         bound_ms: _builtins.int | None = ...,
         bound_has_no_nanos: _builtins.bool = ...,
+        is_archived: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "is_archived", b"is_archived", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bound_ms: _TypeAlias = _typing.Literal["bound_ms"]  # noqa: Y015
     _WhichOneofArgType__bound_ms: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms"]  # noqa: Y015
@@ -829,6 +841,7 @@ class ScanTask(_message.Message):
     REQUEST_FIELD_NUMBER: _builtins.int
     SEGMENT_FIELD_NUMBER: _builtins.int
     SEALED_FIELD_NUMBER: _builtins.int
+    ARCHIVED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def request(self) -> Global___SearchSpanRequest:
         """The chunk."""
@@ -841,22 +854,53 @@ class ScanTask(_message.Message):
     def sealed(self) -> Global___SealedSegmentSource:
         """In a sealed segment on the broker's disk."""
 
+    @_builtins.property
+    def archived(self) -> Global___ArchivedSegmentSource:
+        """In an archived segment, of which the broker has cached some ranges."""
+
     def __init__(
         self,
         *,
         request: Global___SearchSpanRequest | None = ...,
         segment: Global___SegmentSource | None = ...,
         sealed: Global___SealedSegmentSource | None = ...,
+        archived: Global___ArchivedSegmentSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed"]  # noqa: Y015
+    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_source) -> _WhichOneofReturnType_source | None: ...
 
 Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+
+@_typing.final
+class ArchivedSegmentSource(_message.Message):
+    """The cached parts of an archived segment. Each field is a `CachedRanges` in MessagePack."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARQUET_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    parquet: _builtins.bytes
+    """The Parquet file."""
+    index: _builtins.bytes
+    """The search index. Empty: there is none."""
+    def __init__(
+        self,
+        *,
+        parquet: _builtins.bytes = ...,
+        index: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "parquet", b"parquet"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchivedSegmentSource: _TypeAlias = ArchivedSegmentSource  # noqa: Y015
 
 @_typing.final
 class SealedSegmentSource(_message.Message):
@@ -962,11 +1006,17 @@ class ScanResult(_message.Message):
 
     RESPONSE_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
     NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
+    INDEX_ERROR_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
+    missing: _builtins.bytes
+    """The ranges of an archived segment that the broker must download before it repeats the task, as a `Missing` in MessagePack."""
     needs_refresh: _builtins.bool
     """The scan was slower because the search index or the field columns are missing, corrupt or outdated."""
+    index_error: _builtins.str
+    """Why the search index could not be read. Empty if it is intact or absent."""
     @_builtins.property
     def response(self) -> Global___SearchSpanResponse:
         """The result of the scan."""
@@ -976,13 +1026,15 @@ class ScanResult(_message.Message):
         *,
         response: Global___SearchSpanResponse | None = ...,
         unreadable: _builtins.str = ...,
+        missing: _builtins.bytes = ...,
         needs_refresh: _builtins.bool = ...,
+        index_error: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index_error", b"index_error", "missing", b"missing", "needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable"]  # noqa: Y015
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
 

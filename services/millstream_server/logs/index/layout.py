@@ -25,6 +25,8 @@ NORMALIZATION_VERSION = 1
 HEADER = struct.Struct("<4sIII")
 CHECKSUM_BYTES = 4
 STRIPES = 512
+#: This covers the header and the directory of a file with over 1,000 row groups.
+FIRST_READ_BYTES = 8 << 10
 
 
 class Bitmap(msgspec.Struct, frozen=True):

@@ -27,14 +27,14 @@ class _Round:
 
     def __init__(self, windows: Windows) -> None:
         stripes, fractions = hashes_of(windows)
-        self._stripes: list[int] = sorted(set(stripes.tolist()))
+        self.stripes: list[int] = sorted(set(stripes.tolist()))
         # The arrays have a row for each bit, and get a column for each row group.
-        self._rows = np.searchsorted(self._stripes, stripes)[:, np.newaxis]
+        self._rows = np.searchsorted(self.stripes, stripes)[:, np.newaxis]
         self._fractions = fractions[:, np.newaxis]
 
     def narrow(self, index: SearchIndex, starts: NDArray[np.int64], groups: _Groups) -> _Groups:
         """Return the row groups whose bitmaps have all the bits."""
-        data = np.frombuffer(b"".join(map(index.stripe, self._stripes)), np.uint8)
+        data = np.frombuffer(b"".join(map(index.stripe, self.stripes)), np.uint8)
         bits = bits_in_slice(self._fractions, starts[groups + 1] - starts[groups])
         found = data[self._rows * starts[-1] + starts[groups] + (bits >> 3)] >> (bits & 7)
         remaining: _Groups = groups[(found & 1).all(axis=0)]
@@ -69,12 +69,17 @@ class TextLookup:
             return remaining
         starts = np.array(index.slice_starts)
         for texts in self._plan if index.has_current_unicode else self._ascii_plan:
-            excluded = set(remaining)
+            if not (excluded := set(remaining)):
+                break
+            index.announce(stripe for rounds in texts for stripe in rounds[0].stripes)
             for rounds in texts:
                 possible = np.fromiter(excluded, np.int64)
-                for windows in rounds:
-                    if len(possible):
-                        possible = windows.narrow(index, starts, possible)
+                for number, windows in enumerate(rounds):
+                    if not len(possible):
+                        break
+                    if number == 1:  # A text that has passed one round will probably pass all.
+                        index.announce(stripe for later in rounds[1:] for stripe in later.stripes)
+                    possible = windows.narrow(index, starts, possible)
                 excluded.difference_update(possible.tolist())
             remaining = [group for group in remaining if group not in excluded]
         return remaining

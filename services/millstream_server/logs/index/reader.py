@@ -1,8 +1,7 @@
 """Reads a search index file by ranges, and verifies each range before it is used."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate, pairwise
-from typing import Protocol
 from unicodedata import unidata_version
 
 import google_crc32c
@@ -10,6 +9,7 @@ import msgspec
 
 from millstream_server.logs.index.layout import (
     CHECKSUM_BYTES,
+    FIRST_READ_BYTES,
     FORMAT_VERSION,
     HEADER,
     MAGIC,
@@ -19,9 +19,9 @@ from millstream_server.logs.index.layout import (
     Directory,
     block_checksum,
 )
+from millstream_server.storage.sealed.cached import require
+from millstream_server.storage.sealed.manifest import RangeReader
 
-# This covers the directory of a file with over 1,000 row groups.
-_FIRST_READ_BYTES = 8 << 10
 # A corrupt size must not cause a huge allocation.
 _DIRECTORY_BYTES_MAX = 64 << 20
 _decode_directory = msgspec.msgpack.Decoder(Directory).decode
@@ -29,13 +29,6 @@ _decode_directory = msgspec.msgpack.Decoder(Directory).decode
 
 class UnusableIndexError(Exception):
     """The index must be rebuilt. Until then, it rules out nothing."""
-
-
-class RangeReader(Protocol):
-    """The bytes of a file."""
-
-    def read(self, position: int, length: int) -> bytes:
-        """Read up to ``length`` bytes; fewer only at the end of the file. May raise OSError."""
 
 
 class SearchIndex:
@@ -74,6 +67,12 @@ class SearchIndex:
         """Read one slice of every row group's bitmap."""
         return self._read_block(self._stripe_position(number), self.slice_starts[-1])
 
+    def announce(self, stripes: Iterable[int]) -> None:
+        """Have the stripes of an archived index downloaded together. Raises NotCachedError."""
+        size = self.slice_starts[-1] + CHECKSUM_BYTES
+        ranges = ((self._stripe_position(number), size) for number in stripes)
+        require(self._file, ranges, is_index=True)
+
     def section(self, name: str, version: int) -> bytes | None:
         """Read a section. Returns None if it is absent or has another version."""
         if self.section_versions.get(name) != version:
@@ -102,7 +101,7 @@ class SearchIndex:
 
     def _read_directory(self) -> tuple[Directory, int, int]:
         """Return the directory, its checksum and its end."""
-        data = self._read(0, _FIRST_READ_BYTES)
+        data = self._read(0, FIRST_READ_BYTES)
         if len(data) < HEADER.size or not data.startswith(MAGIC):
             raise UnusableIndexError("the search index has no valid header")
         _, version, size, crc = HEADER.unpack_from(data)

@@ -20,6 +20,9 @@ _Response = TypeVar("_Response")
 _FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
 _RETRY_S = 0.05
 _RANGES_TIMEOUT_S = 2.0
+# After a leader has failed to reach the archive, a search skips its archived chunks for this long,
+# instead of waiting for each of them. Standing queries schedule their own retries.
+_OUTAGE_MS = 30_000
 
 
 class Leaders:
@@ -30,6 +33,8 @@ class Leaders:
         self._routing = context.routing
         self._caller = caller
         self._failover_ms = context.failover_ms
+        # For each leader, until when its archive counts as unavailable, and why.
+        self._outages: dict[int, tuple[int, str]] = {}
 
     def count(self, ranges: Sequence[PartitionRange]) -> int:
         """Return the number of brokers that lead these partitions."""
@@ -90,7 +95,17 @@ class Leaders:
     async def _search_once(
         self, partition: PartitionRange, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
-        leader = self._leader(partition)
+        leader, now_ms = self._leader(partition), self._context.clock.monotonic_ms
+        if request.is_archived and leader in self._outages:
+            until_ms, failure = self._outages[leader]
+            if now_ms() < until_ms:
+                return pb.SearchSpanResponse(archive_failure=failure)
+        response = await self._search_at(leader, request)
+        if response.archive_failure and not request.standing:
+            self._outages[leader] = now_ms() + _OUTAGE_MS, response.archive_failure
+        return response
+
+    async def _search_at(self, leader: int, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         if leader == self._routing.node_id:
             return await self._context.local.search_span(request, self._caller)
         method = self._context.stub(self._routing.image, leader).SearchSpan

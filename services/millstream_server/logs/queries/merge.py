@@ -9,6 +9,9 @@ every unsealed chunk of its time range.
 Partitions that were written at the same time all have hits waiting, so each scan asks only for its
 partition's share of the memory. If the waiting hits still exceed the limit, those that sort last
 are dropped, and scanned again when they are needed.
+
+Archived chunks cost requests, and a search may reach its limit before it needs them. So the number
+of them that are scanned ahead starts at zero, and grows with each archived chunk that was scanned.
 """
 
 import heapq
@@ -20,6 +23,7 @@ from itertools import count
 from typing import NamedTuple
 
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.queries.position import HitPosition, PartitionRange
@@ -47,6 +51,7 @@ class Chunk(NamedTuple):
     #: A scan should not stop at fewer hits, even if the search needs fewer. This number doubles
     #: with each scan, because the next hit by time can be at the far end of the chunk.
     hits_min: int = 0
+    is_archived: bool = False
 
 
 class Page:
@@ -134,6 +139,9 @@ class Merge:
         # Shares in proportion to the square roots of the sizes need the fewest scans in total.
         self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
         self._open_weight = sum(self._weights)
+        self._archived_ahead_max = 0
+        # The rank of the first skipped chunk of each range that a cursor can still continue.
+        self._skipped: dict[int, _Rank] = {}
         self.searched_bytes = 0
         self.remaining_bytes = 0
         for index, partition in enumerate(ranges):
@@ -145,9 +153,12 @@ class Merge:
                 )
             if newest_first and partition.newest_ms is not None:
                 first = max(first, self._time_rank(partition.newest_ms, self._first_nanos))
-            self._add(
-                index, first, partition.start_offset, partition.end_offset, partition.size_bytes
+            whole = pb.RemainingSpan(
+                start_offset=partition.start_offset,
+                end_offset=partition.end_offset,
+                size_bytes=partition.size_bytes,
             )
+            self._add(index, first, whole)
 
     @property
     def is_done(self) -> bool:
@@ -171,7 +182,7 @@ class Merge:
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
 
     def next_chunk(self) -> Chunk | None:
-        """Return a chunk to scan now, if any. Pass it to ``scanned`` or ``failed`` later."""
+        """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``."""
         if not self._waiting:
             return None
         chunk = self._waiting[0]
@@ -179,6 +190,12 @@ class Merge:
         planned_bytes = self._held_bytes + sum(self._scanning.values()) + share_bytes
         # While memory is short, scan only the chunks that hold back the hits.
         if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(chunk):
+            return None
+        if (
+            chunk.is_archived
+            and self._is_ahead(chunk)
+            and sum(other.is_archived for other in self._scanning) >= self._archived_ahead_max
+        ):
             return None
         heapq.heappop(self._waiting)
         self._scanning[chunk] = share_bytes
@@ -190,13 +207,14 @@ class Merge:
         if index not in self._open:
             return
         self.searched_bytes += response.searched_bytes
+        self._archived_ahead_max += chunk.is_archived
         hits_min = max(chunk.hits_min, 2 * len(response.hits))
         for rest in response.remaining:
             first = chunk.rank[0]
             if rest.HasField("bound_ms"):
                 nanos = 0 if rest.bound_has_no_nanos else self._first_nanos
                 first = max(first, self._time_rank(rest.bound_ms, nanos))
-            self._add(index, first, rest.start_offset, rest.end_offset, rest.size_bytes, hits_min)
+            self._add(index, first, rest, hits_min)
         if response.hits:
             run = _Run(index, response)
             heapq.heappush(self._runs, (run.rank(-1, self._sign), next(self._run_numbers), run))
@@ -204,6 +222,20 @@ class Merge:
             self._held_bytes += run.size_bytes
         if self._held_bytes > self._memory_bytes:
             self._drop_last_hits()
+        self._close(index)
+
+    def skipped(self, chunk: Chunk, error: ServiceError, *, resumable: bool) -> None:
+        """Continue a range without a chunk that cannot be read at present. If ``resumable``, a
+        cursor keeps the chunk, unless the range returns a hit that may sort after it."""
+        index = self._end_scan(chunk)
+        if index not in self._open:
+            return
+        partition = self._ranges[index]
+        if resumable and partition.loss is None:
+            partition.fail(error)
+            self._skipped[index] = min(chunk.rank, self._skipped.get(index, chunk.rank))
+        else:
+            self._lose(index, error)
         self._close(index)
 
     def failed(self, chunk: Chunk) -> None:
@@ -224,9 +256,11 @@ class Merge:
         """Move the next hits whose order is certain to a page, until that is full."""
         runs, barrier = self._runs, self._barrier()
         while runs and runs[0][0] < barrier:
-            _, number, run = runs[0]
+            rank, number, run = runs[0]
             if not page.add(run.hits[-1]):
                 return
+            if run.index in self._skipped and rank > self._skipped[run.index]:
+                self._lose(run.index, self._ranges[run.index].failure)
             self._held_bytes -= len(run.hits.pop()) + _HIT_OVERHEAD_BYTES
             self._ranges[run.index].after = HitPosition(
                 run.times_ms.pop(), run.nanos.pop(), run.offsets.pop()
@@ -242,8 +276,14 @@ class Merge:
         """Advance every range to ``reached_ms``, so that a cursor skips what has been searched."""
         if (reached_ms := self.reached_ms) is not None:
             for index, count_open in self._open.items():
-                if count_open:
+                if count_open and index not in self._skipped:
                     self._ranges[index].skip_to(reached_ms, newest_first=self._sign < 0)
+
+    def _lose(self, index: int, error: ServiceError | None) -> None:
+        """Note that not even a cursor will return the skipped chunks of a range."""
+        self._skipped.pop(index, None)
+        self._ranges[index].loss = error
+        self._ranges[index].recover()
 
     def _time_rank(self, time_ms: int, nanos: int) -> int:
         return self._sign * (time_ms * NANOS_PER_MS + nanos)
@@ -259,11 +299,10 @@ class Merge:
         chunks = [*self._waiting[:1], *self._scanning]
         return min((chunk.rank for chunk in chunks), default=(math.inf, 0, 0))
 
-    def _add(
-        self, index: int, first: float, start: int, end: int, size_bytes: int, hits_min: int = 0
-    ) -> None:
-        offset = start if self._sign > 0 else 1 - end
-        self._push(Chunk((first, self._sign * index, offset), start, end, size_bytes, hits_min))
+    def _add(self, index: int, first: float, span: pb.RemainingSpan, hits_min: int = 0) -> None:
+        start, end = span.start_offset, span.end_offset
+        rank = first, self._sign * index, start if self._sign > 0 else 1 - end
+        self._push(Chunk(rank, start, end, span.size_bytes, hits_min, span.is_archived))
         self._open[index] += 1
 
     def _push(self, chunk: Chunk) -> None:
@@ -310,4 +349,5 @@ class Merge:
         self._open[index] -= 1
         if not self._open[index]:
             self._open_weight -= self._weights[index]
-            self._ranges[index].finish()
+            if index not in self._skipped:
+                self._ranges[index].finish()

@@ -6,7 +6,7 @@ records then starts another round several times a second.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as search_pb
@@ -37,6 +37,8 @@ _HITS_MAX = 1000
 _PAGE_BYTES_MAX = 256 * 1024
 _SCANS_PER_LEADER = 4
 _SCANS_MAX = 32
+# The scan of an archived chunk mostly waits for downloads, so it counts as this part of a scan.
+_ARCHIVED_LOAD = 1 / 4
 _PROGRESS_MS = 200
 # Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
 # per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
@@ -124,9 +126,10 @@ class Search:
         async with aclosing(self._stored_rounds(unfinished)) as responses:
             async for response in responses:
                 yield response
+        is_complete = self._merge.is_done and not self._failures()
         # A search that continues from a cursor knows nothing about the lines before it.
-        self._diagnosis.conclude(is_complete=self._merge.is_done and not self._request.cursor)
-        self._no_hits.conclude(is_complete=self._merge.is_done and not self._failures())
+        self._diagnosis.conclude(is_complete=is_complete and not self._request.cursor)
+        self._no_hits.conclude(is_complete=is_complete)
         for counts in self._totals.pieces():
             if counts:
                 yield self._response(counts=counts)
@@ -223,7 +226,11 @@ class Search:
                     await self._take_result(scans.pop(scan), scan)
                 merge.take(page)
                 needs_hits = len(page.hits) < self._hits_left
-                while needs_hits and len(scans) < scans_max and (chunk := merge.next_chunk()):
+                while (
+                    needs_hits
+                    and _load(scans.values()) < scans_max
+                    and (chunk := merge.next_chunk())
+                ):
                     scans[start_subtask(self._scan(chunk))] = chunk
                 due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)
                 wait_ms = due_ms - self._now_ms()
@@ -258,6 +265,7 @@ class Search:
             partition=partition.number,
             start_offset=chunk.start_offset,
             end_offset=chunk.end_offset,
+            is_archived=chunk.is_archived,
             query=asked.query,
             since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
@@ -292,6 +300,12 @@ class Search:
         except ServiceError as error:
             partition.fail(error)
             self._merge.failed(chunk)
+            return
+        if response.archive_failure:
+            # New records must not wait for the archive, and a count has no cursor.
+            resumable = not (self._request.follow or self._request.HasField("count"))
+            failure = ServiceError(Reason.UNAVAILABLE, response.archive_failure)
+            self._merge.skipped(chunk, failure, resumable=resumable)
             return
         if response.error:
             partition.loss = _error_in(response)
@@ -348,6 +362,10 @@ class Search:
         cursor = b"" if is_counting else position.to_cursor(self._request)
         self._responded_ms = self._now_ms()
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
+
+
+def _load(chunks: Iterable[Chunk]) -> float:
+    return sum(_ARCHIVED_LOAD if chunk.is_archived else 1 for chunk in chunks)
 
 
 def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:

@@ -17,7 +17,7 @@ _SCAN_S = 0.1
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a chunk."""
-    scan_source = _sealed_scanner() if task.HasField("sealed") else _scan_batches
+    scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
     begin_s = time.process_time()
     wall_s, cpu_s = time.monotonic() + _SCAN_S, begin_s + _SCAN_S
     try:
@@ -27,7 +27,8 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         )
     except (OSError, CorruptBatchError, UnreadableError) as error:
         return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
-    result.response.worker_us = round(1e6 * (time.process_time() - begin_s))
+    if result.HasField("response"):
+        result.response.worker_us = round(1e6 * (time.process_time() - begin_s))
     return result
 
 

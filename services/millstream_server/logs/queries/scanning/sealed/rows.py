@@ -8,6 +8,7 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.queries.scanning.needles import CASE_BIT, Prefilter
+from millstream_server.logs.queries.scanning.sealed.read_ahead import HIT_NUMBERS
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.sealing.rows import schema
@@ -27,7 +28,6 @@ _SLICE_BYTES = 1024 * 1024
 _DECODED_TOGETHER = 256
 # Parsing a line takes as long as searching about this many lines for needles.
 _ROWS_PER_PARSE = 100
-_NUMBERS = (schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
 
 
 def is_in_offsets(group: RowGroup, offsets: range) -> bool:
@@ -96,8 +96,8 @@ class GroupRows:
 
     @cached_property
     def _numbers(self) -> list[Numbers]:
-        columns = self._segment.read([self.number], _NUMBERS, cached=self._is_cached)
-        return [numbers_of(columns[name]) for name in _NUMBERS]
+        columns = self._segment.read([self.number], HIT_NUMBERS, cached=self._is_cached)
+        return [numbers_of(columns[name]) for name in HIT_NUMBERS]
 
     @cached_property
     def _contents(self) -> tuple[Strings | None, Strings, Headers | None]:

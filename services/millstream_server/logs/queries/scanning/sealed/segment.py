@@ -5,7 +5,6 @@ nothing, and the segment needs a refresh.
 """
 
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from functools import cached_property, lru_cache
 from typing import Any, TypeVar
 
@@ -16,10 +15,11 @@ from millstream_server.logs.columns.schema import Column
 from millstream_server.logs.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.index.lookup import TextLookup
-from millstream_server.logs.index.reader import RangeReader, SearchIndex, UnusableIndexError
+from millstream_server.logs.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.index_lookup import lookup_for
+from millstream_server.logs.queries.scanning.sealed.read_ahead import ReadAhead
 from millstream_server.logs.queries.scanning.source import UnreadableError
 from millstream_server.sealing.derived import (
     COUNT_SUMMARIES,
@@ -30,7 +30,8 @@ from millstream_server.sealing.derived import (
 from millstream_server.sealing.parquet.reader import Recent, SealedFile
 from millstream_server.sealing.rows.buffers import Numbers, numbers_of
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.storage.sealed.manifest import CorruptFileError
+from millstream_server.storage.sealed.cached import NotCachedError
+from millstream_server.storage.sealed.manifest import CorruptFileError, RangeReader
 
 T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
@@ -39,7 +40,8 @@ _ENTRY_BYTES = 4096
 
 
 class SearchedSegment:
-    """A Parquet file and its search index. The methods raise UnreadableError and OSError."""
+    """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
+    an archived segment NotCachedError."""
 
     def __init__(self, file: SealedFile, index: RangeReader | None, summaries: Recent[Any]) -> None:
         self._file = file
@@ -47,20 +49,29 @@ class SearchedSegment:
         self.groups = file.groups
         self.groups_in = file.groups_in
         self.has_current_parser = file.manifest.parser_version == PARSER_VERSION
+        self.read_ahead = ReadAhead()
+        #: Why the search index could not be read, although it exists.
+        self.index_error = ""
         self._index = None
         if index is not None:
-            with suppress(UnusableIndexError):
+            try:
                 self._index = SearchIndex(index, file.id)
+            except UnusableIndexError as error:
+                self.index_error = str(error)
         self.needs_refresh = (
             self._index is None or self._index.is_outdated or not self.has_current_parser
         )
 
     def read(self, groups: Sequence[int], names: Collection[str], *, cached: bool = False) -> Rows:
         """Return columns of some row groups. Only a single row group can be cached."""
+        self.read_ahead.note(groups, names)
         try:
             if cached:
                 return self._file.read_cached(groups[0], tuple(names))
             return self._file.read_groups(groups, names)
+        except NotCachedError:
+            self._file.require(*self.read_ahead.widen(groups, names))
+            raise
         except CorruptFileError as error:
             raise UnreadableError(str(error)) from error
 
@@ -91,8 +102,8 @@ class SearchedSegment:
             groups = [group for group in groups if is_possible[group]]
         try:
             return _lookup(query).candidates(self._index, groups)
-        except UnusableIndexError:
-            self.needs_refresh = True
+        except UnusableIndexError as error:
+            self.needs_refresh, self.index_error = True, str(error)
             return groups
 
     def may_have_disguises(self, group: int) -> bool:

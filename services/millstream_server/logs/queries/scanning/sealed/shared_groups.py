@@ -55,5 +55,6 @@ def sealed_steps(
     names: Sequence[str],
 ) -> Iterator[Step]:
     """Yield the row groups with these numbers, which are the blocks of a source, the last first."""
+    segment.read_ahead.expect(numbers[::-1])
     for index in reversed(range(len(numbers))):
         yield _SealedRows(segment, numbers[index], selection, topic, names), index

@@ -55,7 +55,7 @@ class SealedSource:
     def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
         """Yield the row groups that the index does not rule out. Row groups that are counted
         together are yielded as the last of them."""
-        numbers = self._possible(selection)[:: -1 if selection.backwards else 1]
+        numbers = self._possible(selection)
         index_of = self.numbers.index
         if selection.counting is None:
             for number in numbers:
@@ -108,8 +108,12 @@ class SealedSource:
         ]
 
     def _possible(self, selection: Selection) -> list[int]:
+        """Begin a pass over the row groups that may match, and return them in its order."""
         numbers = self._overlapping(self.numbers, selection.offsets, selection.times_ms)
-        return self._segment.may_match(selection.query, numbers)
+        numbers = self._segment.may_match(selection.query, numbers)
+        numbers = numbers[:: -1 if selection.backwards else 1]
+        self._segment.read_ahead.expect(numbers)
+        return numbers
 
     def _rows(self, number: int, *, stops_early: bool = False) -> GroupRows:
         if self._current is None or self._current.number != number:

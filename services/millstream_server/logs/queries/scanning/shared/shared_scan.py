@@ -19,6 +19,7 @@ from millstream_server.logs.queries.scanning.shared.shared_rows import (
 )
 from millstream_server.logs.queries.scanning.source import RecordSource, Selection, UnreadableError
 from millstream_server.logs.queries.scanning.time_range import searched_times
+from millstream_server.storage.sealed.cached import NotCachedError
 
 #: Yields the rows of a selection, given the topic and the fields that the queries name.
 Steps = Callable[[Selection, str, Sequence[str]], Iterator[Step]]
@@ -92,7 +93,7 @@ def _count(
         try:
             if len(counts) > _INDEXED_QUERIES_MAX or rows.may_match(count.query):
                 count.add(rows, probes)
-        except (OSError, UnreadableError):
+        except (OSError, UnreadableError, NotCachedError):
             raise
         except Exception as error:  # noqa: BLE001 (one query must not stop all other alerts)
             result.loss = f"some lines could not be counted ({type(error).__name__})"

@@ -26,6 +26,7 @@ class Chunk(Struct, eq=False):
     #: The records were appended after the query had begun to read the partition.
     is_new: bool
     failure: Failure | None = None
+    is_archived: bool = False
 
     def concerns(self, start_ms: int, end_ms: int) -> bool:
         """True if a window must wait for this chunk."""

@@ -6,6 +6,7 @@ Each kind of scan has its own share of the calls, so none can starve another:
 - Stored records and backlogs are scanned newest first, so short windows become complete first.
   Preferred queries go ahead, because a few queries load much faster than all of them.
 - Slow queries take turns.
+- Archived records are scanned newest first. An outage of the archive blocks only their calls.
 """
 
 from collections import Counter
@@ -15,7 +16,7 @@ from itertools import count
 from millstream_server.logs.queries.standing.reading.reader import Reader
 from millstream_server.logs.queries.standing.reading.scans import Kind, Scan
 
-_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 2, "slow": 1}
+_CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 2, "slow": 1, "archived": 4}
 _Heap = list[tuple[bool, int, int, Scan]]
 
 

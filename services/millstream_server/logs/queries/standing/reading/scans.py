@@ -25,7 +25,7 @@ _TALLIES_PER_STEP = 200
 _PREFERRED_MS_MAX = 20 * 60_000
 
 #: Determines when a scan runs, as ``scan_queue`` describes.
-Kind = Literal["new", "preferred", "stored", "slow"]
+Kind = Literal["new", "preferred", "stored", "slow", "archived"]
 
 
 class Scan:
@@ -59,6 +59,7 @@ class Scan:
             partition=place.number,
             start_offset=chunk.offsets.start,
             end_offset=chunk.offsets.stop,
+            is_archived=chunk.is_archived,
             since_ms=max(chunk.times_ms.start, min(reader.since_ms for reader in self.readers)),
             until_ms=chunk.times_ms.stop,
             newest_first=True,
@@ -70,7 +71,10 @@ class Scan:
         )
 
     def check(self, response: pb.SearchSpanResponse) -> None:
-        """Raise ServiceError if the leader has scanned the chunk as for an ordinary search."""
+        """Raise ServiceError if the leader cannot read its archive, or has scanned the chunk as for
+        an ordinary search."""
+        if response.archive_failure:
+            raise ServiceError(Reason.UNAVAILABLE, response.archive_failure)
         if response.worker_us and not response.scan_version:
             raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to evaluate alerts")
 
@@ -111,6 +115,7 @@ class Scan:
             )
         for rest in reversed(response.remaining):
             part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
+            part.is_archived = rest.is_archived
             if rest.HasField("bound_ms"):
                 part.bound_ms = min(part.bound_ms, rest.bound_ms)
             scans += _scans(part, self.readers, now_ms, is_backlog=is_backlog)
@@ -188,6 +193,8 @@ def _scans(
 
 
 def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_backlog: bool) -> Kind:
+    if chunk.is_archived:
+        return "archived"
     if reader.slow_until_ms > now_ms:
         return "slow"
     if chunk.is_new:

@@ -1,0 +1,44 @@
+"""Predicts which columns the scan of an archived segment will read. No I/O.
+
+Each download costs a round trip, and the scan starts again after it. If two successive row groups
+need the same columns, the following ones probably do too.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+
+from millstream_server.sealing.rows import schema
+
+#: One download covers at most this many row groups, which a worker scans in one time slice.
+GROUPS_PER_DOWNLOAD = 8
+#: The small columns that every hit needs.
+HIT_NUMBERS = (schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
+
+
+class ReadAhead:
+    """Observes the reads of one scan."""
+
+    def __init__(self) -> None:
+        self._order: Sequence[int] = ()
+        self._names: defaultdict[int, set[str]] = defaultdict(set)
+
+    def expect(self, groups: Sequence[int]) -> None:
+        """Begin a pass over these row groups, in this order."""
+        self._order = groups
+        self._names.clear()
+
+    def note(self, groups: Sequence[int], names: Collection[str]) -> None:
+        """Note a read."""
+        for group in groups:
+            self._names[group].update(names)
+
+    def widen(
+        self, groups: Sequence[int], names: Collection[str]
+    ) -> tuple[Sequence[int], set[str]]:
+        """Return the row groups and columns to download for a read that has missed the cache."""
+        wanted = set(names)
+        if len(groups) == 1 and groups[0] in self._order[1:]:
+            at = self._order.index(groups[0])
+            if wanted <= (previous := self._names[self._order[at - 1]]):
+                groups, wanted = self._order[at : at + GROUPS_PER_DOWNLOAD], previous
+        return groups, wanted.union(HIT_NUMBERS if schema.VALUE in wanted else ())
