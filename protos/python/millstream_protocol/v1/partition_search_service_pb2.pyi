@@ -1011,8 +1011,6 @@ class ScanResult(_message.Message):
     INDEX_ERROR_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
-    missing: _builtins.bytes
-    """The ranges of an archived segment that the broker must download before it repeats the task, as a `Missing` in MessagePack."""
     needs_refresh: _builtins.bool
     """The scan was slower because the search index or the field columns are missing, corrupt or outdated."""
     index_error: _builtins.str
@@ -1021,12 +1019,16 @@ class ScanResult(_message.Message):
     def response(self) -> Global___SearchSpanResponse:
         """The result of the scan."""
 
+    @_builtins.property
+    def missing(self) -> Global___CacheMiss:
+        """The broker must download parts of an archived segment, and repeat the task."""
+
     def __init__(
         self,
         *,
         response: Global___SearchSpanResponse | None = ...,
         unreadable: _builtins.str = ...,
-        missing: _builtins.bytes = ...,
+        missing: Global___CacheMiss | None = ...,
         needs_refresh: _builtins.bool = ...,
         index_error: _builtins.str = ...,
     ) -> None: ...
@@ -1039,6 +1041,32 @@ class ScanResult(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
 
 Global___ScanResult: _TypeAlias = ScanResult  # noqa: Y015
+
+@_typing.final
+class CacheMiss(_message.Message):
+    """A scan that needs ranges which are not cached."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RANGES_FIELD_NUMBER: _builtins.int
+    WORKER_US_FIELD_NUMBER: _builtins.int
+    ranges: _builtins.bytes
+    """A `Missing` in MessagePack."""
+    worker_us: _builtins.int
+    """As in `SearchSpanResponse`."""
+    def __init__(
+        self,
+        *,
+        ranges: _builtins.bytes = ...,
+        worker_us: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ranges", b"ranges", "worker_us", b"worker_us"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CacheMiss: _TypeAlias = CacheMiss  # noqa: Y015
 
 @_typing.final
 class SearchCursor(_message.Message):

@@ -3,18 +3,23 @@
 import copy
 import os
 from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.fetch.search_chunks import evicted_chunk, in_time_range
 from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.logs.queries.scanning.time_range import unreturned_times
 from millstream_server.logs.queries.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.segment.sealed_segment import SealedSegment
+
+if TYPE_CHECKING:
+    from millstream_server.broker.fetch.archive_search import ArchiveSearch
 
 # Unless the newest hits come first, a search scans its whole range anyway. Larger chunks then mean
 # less work for the broker's event loop.
@@ -23,7 +28,7 @@ _REPORTED_EPOCHS = 4
 
 
 class _ChunkMovedError(Exception):
-    """The segment of a chunk was replaced or deleted after it had been located."""
+    """The segment of a chunk was replaced, evicted or deleted after it had been located."""
 
 
 class PartitionSearch:
@@ -53,10 +58,30 @@ class PartitionSearch:
                     found.epoch_starts[epoch] = start_offset
                 if (newest_ms := replica.log.newest_ms()) is not None:
                     found.newest_ms = newest_ms
+                self._include_evicted(replica, found)
                 found.rejection = self._rejection(replica)
             except ServiceError as error:
                 found.error, found.message = error.reason.number, error.message
         return response
+
+    def _include_evicted(self, replica: Replica, found: pb.LogRange) -> None:
+        """Add the records that are only in the archive. The local ones must have been added before,
+        so that a segment that is being evicted counts at least once."""
+        local_start = replica.log.local_start_offset
+        if not (offsets := range(replica.log.start_offset, local_start)):
+            return
+        chunk = self._evicted(replica, offsets)
+        found.size_bytes += chunk.size_bytes
+        if chunk.newest_ms is None:
+            found.ClearField("newest_ms")
+        elif found.HasField("newest_ms"):
+            found.newest_ms = max(found.newest_ms, chunk.newest_ms)
+        elif found.end_offset <= offsets.stop:
+            found.newest_ms = chunk.newest_ms
+
+    def _evicted(self, replica: Replica, offsets: range) -> StoredChunk:
+        pointer = self._context.cluster.image.archive.pointer(*replica.log.key)
+        return evicted_chunk(replica.log, pointer, offsets)
 
     def _rejection(self, replica: Replica) -> str:
         try:
@@ -80,26 +105,65 @@ class PartitionSearch:
         is_readable = end <= self._reader.end_offset(replica, READ_COMMITTED)
         if not is_readable and end > self._reader.latest_offset(replica, READ_COMMITTED):
             raise ServiceError(Reason.LOG_TRUNCATED, f"the log no longer reaches offset {end}")
+        # In this order, offsets that are deleted meanwhile do not seem to be archived.
+        local_start = replica.log.local_start_offset
         deleted = range(request.start_offset, min(end, replica.log.start_offset))
-        if deleted:  # A local caller retries with the same request, so it must not change.
-            request = copy.copy(request)
-            request.start_offset = deleted.stop
-        response = pb.SearchSpanResponse()
-        if request.start_offset < end:
-            bytes_max = self._context.config.search_chunk_bytes
-            if not request.newest_first:
-                bytes_max *= _FULL_SCAN_FACTOR
-            found = await self._reader.locate(replica, request.start_offset, end, bytes_max)
-            if isinstance(found, list):
-                response.remaining.extend(_in_time_range(found, request))
-            else:
-                response = await self._scan(replica, request, found)
+        offsets = range(max(request.start_offset, deleted.stop), end)
+        evicted = range(offsets.start, min(end, local_start))
+        local = offsets[len(evicted) :]
+        if evicted and not local and request.is_archived:
+            response = await self._search_archive(replica, _narrowed(request, evicted))
+        else:
+            response = pb.SearchSpanResponse()
+            archived = in_time_range([self._evicted(replica, evicted)], request) if evicted else []
+            if local:
+                response = await self._search_local(replica, _narrowed(request, local))
+            for rest in archived:
+                rest.is_archived = True
+                response.remaining.append(rest)
+        self._context.counters.searched_bytes += response.searched_bytes
         if deleted:
             response.error = Reason.OFFSET_OUT_OF_RANGE.number
             response.message = (
                 f"offsets {deleted[0]} to {deleted[-1]} were deleted before they were searched"
             )
         return response
+
+    @cached_property
+    def _archive(self) -> "ArchiveSearch | None":
+        if (archived := self._reader.archived) is None:
+            return None
+        from millstream_server.broker.fetch.archive_search import ArchiveSearch
+
+        return ArchiveSearch(archived.access, self._workers, self._context.config.search_workers)
+
+    async def _search_archive(
+        self, replica: Replica, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        if self._archive is None:
+            failure = "older lines are left out, because the leader has no archive.url"
+            return pb.SearchSpanResponse(archive_failure=failure)
+        response = await self._archive.search(replica.log, request)
+        has_failed = response.archive_failure or response.error
+        if has_failed and request.start_offset < replica.log.start_offset:
+            raise _ChunkMovedError
+        return response
+
+    async def _search_local(
+        self, replica: Replica, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        start, bytes_max = request.start_offset, self._context.config.search_chunk_bytes
+        if not request.newest_first:
+            bytes_max *= _FULL_SCAN_FACTOR
+        try:
+            found = await self._reader.locate(replica, start, request.end_offset, bytes_max)
+            if isinstance(found, list):
+                return pb.SearchSpanResponse(remaining=in_time_range(found, request))
+            return await self._scan(replica, request, found)
+        except ServiceError:
+            if start < replica.log.local_start_offset:
+                raise _ChunkMovedError from None
+            raise
 
     async def _scan(
         self, replica: Replica, request: pb.SearchSpanRequest, found: FileRange | SealedSegment
@@ -120,7 +184,6 @@ class PartitionSearch:
         if result.needs_refresh and not has_moved:
             log.sealer.request_refresh(start)
         if result.HasField("response"):
-            self._context.counters.searched_bytes += result.response.searched_bytes
             return result.response
         if has_moved:
             raise _ChunkMovedError
@@ -150,23 +213,13 @@ class PartitionSearch:
         return source
 
 
+def _narrowed(request: pb.SearchSpanRequest, offsets: range) -> pb.SearchSpanRequest:
+    """Return the request for the last offsets of a chunk."""
+    if offsets.start != request.start_offset:
+        request = copy.copy(request)  # A local caller retries with the original.
+        request.start_offset = offsets.start
+    return request
+
+
 def _for_worker(path: str) -> bytes:
     return os.fsencode(os.path.abspath(path))
-
-
-def _in_time_range(
-    chunks: list[StoredChunk], request: pb.SearchSpanRequest
-) -> list[pb.RemainingSpan]:
-    """Return the chunks whose timestamps may be in the search's time range."""
-    times_ms = unreturned_times(request)
-    return [
-        pb.RemainingSpan(
-            start_offset=chunk.start_offset,
-            end_offset=chunk.end_offset,
-            size_bytes=chunk.size_bytes,
-            bound_ms=chunk.newest_ms if request.newest_first else chunk.oldest_ms,
-        )
-        for chunk in chunks
-        if (chunk.newest_ms is None or chunk.newest_ms >= times_ms.start)
-        and (chunk.oldest_ms is None or chunk.oldest_ms < times_ms.stop)
-    ]

@@ -27,8 +27,8 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         )
     except (OSError, CorruptBatchError, UnreadableError) as error:
         return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
-    if result.HasField("response"):
-        result.response.worker_us = round(1e6 * (time.process_time() - begin_s))
+    outcome = result.missing if result.HasField("missing") else result.response
+    outcome.worker_us = round(1e6 * (time.process_time() - begin_s))
     return result
 
 

@@ -44,7 +44,7 @@ class SealedScanner:
             try:
                 return self._scan_files(*self._files_of(task, opened), task.request, is_late)
             except NotCachedError as error:
-                return pb.ScanResult(missing=msgpack.encode(error.missing))
+                return pb.ScanResult(missing=pb.CacheMiss(ranges=msgpack.encode(error.missing)))
 
     def _scan_files(
         self,
@@ -117,10 +117,8 @@ def _divided(
     response = _no_rows(request)
     for low, high in pairwise([0, *map(source.numbers.index, borders), source.block_count]):
         blocks = range(low, high)
-        offsets, groups = (
-            source.offsets(blocks),
-            [segment.groups[number] for number in source.numbers[low:high]],
-        )
+        offsets = source.offsets(blocks)
+        groups = [segment.groups[number] for number in source.numbers[low:high]]
         newest_ms = max(group.max_sort_ms for group in groups)
         oldest_ms = min(group.min_sort_ms for group in groups)
         response.remaining.add(

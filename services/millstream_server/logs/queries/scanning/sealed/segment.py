@@ -39,6 +39,10 @@ _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
 
 
+class _NoSummariesError(Exception):
+    """The summaries are missing or outdated."""
+
+
 class SearchedSegment:
     """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
     an archived segment NotCachedError."""
@@ -124,15 +128,18 @@ class SearchedSegment:
     def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
         def load() -> tuple[T, int]:
             if self._index is None or (sections := read_summaries(self._index, kind)) is None:
-                raise UnusableIndexError("the summaries are missing or outdated")
+                raise _NoSummariesError
             return decode(sections), _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
 
         if not self.has_current_parser:
             return None
         try:
             summaries: T = self._summaries.get((self._file.id, kind), load)
-        except UnusableIndexError:
+        except _NoSummariesError:
             self.needs_refresh = True
+            return None
+        except UnusableIndexError as error:
+            self.needs_refresh, self.index_error = True, str(error)
             return None
         return summaries
 
