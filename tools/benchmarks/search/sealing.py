@@ -44,7 +44,7 @@ def measure_sealing(megabytes: int, repeat: int, seconds: int, report: Report) -
         for topic in topics:
             send(node.address, topic, lines)
         size_bytes = _ROUNDS * lines.facts.size_bytes
-        consume = partial(_consumed_bytes, node.address, topics, size_bytes)
+        consume = partial(consumed_bytes, node.address, topics, size_bytes)
         timed = partial(Timer(report, repeat).timed, hits=size_bytes, megabytes=megabytes)
         unsealed_s = timed("consumer, unsealed", consume)
         report_latencies(asyncio.run(_latencies_s(node, topics, seconds)), _IDLE, report)
@@ -70,7 +70,7 @@ def measure_trickle(megabytes: int, report: Report) -> None:
     report.at_most("disk, trickle, times that of a bulk load", ratio, _TRICKLE_RATIO_MAX)
 
 
-def _consumed_bytes(address: str, topics: Sequence[str], expected_bytes: int) -> int:
+def consumed_bytes(address: str, topics: Sequence[str], expected_bytes: int) -> int:
     """Read the topics, and return their size as a plain file."""
     size_bytes = 0
     with Consumer(bootstrap_servers=address, auto_offset_reset="earliest") as consumer:

@@ -1,0 +1,85 @@
+"""Compares a producer on a tiered topic with one on a sealed topic, in alternating phases.
+
+In each phase, the producer first sends as fast as it can. It then measures its latency at a low
+rate, while the node seals and uploads that backlog.
+"""
+
+import asyncio
+import statistics
+import time
+from collections.abc import Iterator
+from itertools import cycle
+
+from millstream import AsyncProducer
+from tests.cluster.request_cost.versions import BenchmarkError
+from tools.benchmarks.archive.servers import Servers, create_topic, in_own_process
+from tools.benchmarks.report import Report
+from tools.benchmarks.search.latency import RATE, send_paced
+from tools.benchmarks.search.lines import Lines, count_in
+from tools.benchmarks.search.loading import send
+from tools.benchmarks.search.nodes import wait_for_sealing
+
+_SEALED, _TIERED = "sealed", "tiered"
+# Generating lines is slower than sending them, so they repeat, though never within a row group.
+_DISTINCT_MEGABYTES = 20
+_LINES_PER_STEP = 1000
+_TOLERANCE = 0.2
+
+
+def measure_producers(seconds: int, repeat: int, servers: Servers, report: Report) -> None:
+    """Raises BenchmarkError."""
+    rates: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
+    p99s_ms: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
+    uploads_mb = []
+    # Each file is uploaded at once, so that the cost of a topic's uploads falls into its phase.
+    with servers.node(archive_upload_ms=1000) as node:
+        for turn in range(repeat):
+            for kind in (_TIERED, _SEALED) if turn % 2 else (_SEALED, _TIERED):
+                topic = f"logs.{kind}-{turn}"
+                create_topic(
+                    node.address, topic, {"remote.storage.enable": str(kind == _TIERED).lower()}
+                )
+                servers.proxy.uploaded_bytes = 0
+                rate, p99_ms = in_own_process(_phase, node.address, topic, seconds)
+                rates[kind].append(rate)
+                p99s_ms[kind].append(p99_ms)
+                if kind == _TIERED:
+                    uploads_mb.append(servers.proxy.uploaded_bytes / 1e6)
+                wait_for_sealing(node.folder / "data", node.admin_port)
+    if max(uploads_mb) < 1:
+        raise BenchmarkError("the node uploaded nothing while the producer ran: increase SECONDS")
+    for kind in rates:
+        report.add(f"producer, {kind}, MB/s", *rates[kind])
+        report.add(f"producer, {kind}, p99, ms", *p99s_ms[kind])
+    report.add(f"producer, {_TIERED}, MB uploaded meanwhile", *uploads_mb)
+    report.at_least("producer's throughput, times a sealed topic's", _ratio(rates), 1 - _TOLERANCE)
+    report.at_most("producer's p99, times a sealed topic's", _ratio(p99s_ms), 1 + _TOLERANCE)
+
+
+def _ratio(runs: dict[str, list[float]]) -> float:
+    return statistics.median(runs[_TIERED]) / statistics.median(runs[_SEALED])
+
+
+def _phase(address: str, topic: str, seconds: int) -> tuple[float, float]:
+    """Return the throughput in MB/s, and the p99 in milliseconds."""
+    lines, sent_bytes = list(Lines(count_in(_DISTINCT_MEGABYTES))), 0
+    begin_s = time.perf_counter()
+
+    def records() -> Iterator[tuple[int, bytes]]:
+        nonlocal sent_bytes
+        for number, record in enumerate(cycle(lines)):
+            if not number % _LINES_PER_STEP and time.perf_counter() > begin_s + seconds:
+                return
+            sent_bytes += len(record[1])
+            yield record
+
+    send(address, topic, records())
+    rate = sent_bytes / 1e6 / (time.perf_counter() - begin_s)
+    return rate, asyncio.run(_p99_ms(address, topic, seconds))
+
+
+async def _p99_ms(address: str, topic: str, seconds: int) -> float:
+    async with AsyncProducer(bootstrap_servers=address, linger_ms=0) as producer:
+        await send_paced(producer, topic, RATE // 5)
+        latencies_s = await send_paced(producer, topic, seconds * RATE)
+    return 1000 * statistics.quantiles(latencies_s, n=100)[98]
