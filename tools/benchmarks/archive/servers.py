@@ -56,7 +56,7 @@ def running_servers(delay_ms: int) -> Iterator[Servers]:
 def create_topic(address: str, name: str, configs: Mapping[str, str]) -> None:
     """Create a topic with one partition."""
     with Admin(bootstrap_servers=address) as admin:
-        admin.create_topics([NewTopic(name, 1, config=dict(configs))])
+        admin.create_topics([NewTopic(name, 1, configs=configs)])
         admin.wait_for_topics([name])
 
 

@@ -45,9 +45,8 @@ class ArchiveSearch:
         except StorageError as error:
             # A search applies this failure to other chunks too, so it must not name an offset.
             cause = error.__cause__ or error
-            return pb.SearchSpanResponse(
-                archive_failure=f"older lines are left out, because the archive is unavailable: {cause}"
-            )
+            failure = f"older lines are left out, because the archive is unavailable: {cause}"
+            return pb.SearchSpanResponse(archive_failure=failure)
 
     async def _attempt(
         self, log: Log, request: pb.SearchSpanRequest, *, with_index: bool
