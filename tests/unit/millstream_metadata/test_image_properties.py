@@ -140,6 +140,15 @@ COMMANDS = {
             max_size=2,
         ),
     ),
+    "bind_archive": built(pb.BindArchive, archive_id=st.sampled_from(["a", "b"])),
+    "commit_archive_pointers": built(
+        pb.CommitArchivePointers,
+        node_id=NODES,
+        commits=TOPICS.map(
+            lambda key: [{"pointer": {"topic_id": key, "head": "h", "sequence": 1}}]
+        ),
+    ),
+    "forget_deleted_topics": built(pb.ForgetDeletedTopics, topic_ids=st.lists(TOPICS, max_size=2)),
     "take_producer_id": built(pb.TakeProducerId),
     "open_session": built(pb.OpenSession),
     "expire_sessions": built(
