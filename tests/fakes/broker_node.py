@@ -12,6 +12,7 @@ from millstream.record import build_batch, encode_records
 from millstream.transport import Limits
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
+from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.partition import Role
@@ -45,6 +46,7 @@ class BrokerNode:
         config: BrokerConfig | None = None,
         files: Files | None = None,
         callers: Callers | None = None,
+        archive_store: ObjectStore | None = None,
     ) -> None:
         self.metadata = metadata
         self.view = metadata.view(node_id)
@@ -59,6 +61,7 @@ class BrokerNode:
             files=disk,
             random=Random(node_id),
             metrics=self.registry,
+            archive_store=archive_store,
             sealed_jobs=lambda: InProcessJobs(
                 disk, ThreadExecutor("sealed-jobs", asyncio.get_running_loop())
             ),
