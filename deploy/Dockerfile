@@ -11,7 +11,8 @@ RUN python -m venv /opt/millstream && /opt/millstream/bin/pip install --no-cache
 
 FROM python:3.11-slim-bookworm
 COPY --from=build /opt/millstream /opt/millstream
-RUN useradd --uid 10001 --no-create-home millstream && install -d -o millstream /var/lib/millstream
+# A new Docker volume gets the owner of the folder at which it is mounted.
+RUN useradd --uid 10001 --no-create-home millstream && install -d -o millstream /var/lib/millstream /archive
 # Big blocks stay on the heap: fresh pages for every message cost more than the messages.
 ENV PATH=/opt/millstream/bin:$PATH \
     MALLOC_MMAP_THRESHOLD_=33554432 \

@@ -23,6 +23,8 @@ x-environment: &environment
   MILLSTREAM_PLAINTEXT__ALLOW: "true"
   MILLSTREAM_DEFAULT__REPLICATION__FACTOR: "3"
   MILLSTREAM_OFFSETS__TOPIC__REPLICATION__FACTOR: "3"
+  # The brokers share this volume. For S3, set s3://BUCKET, and add AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  MILLSTREAM_ARCHIVE__URL: file:///archive
 
 services:
   metadata-1:
@@ -60,7 +62,7 @@ services:
       MILLSTREAM_NODE__ID: "11"
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-1:9092
-    volumes: ["broker-1:/var/lib/millstream"]
+    volumes: ["broker-1:/var/lib/millstream", "archive:/archive"]
   broker-2:
     <<: *node
     environment:
@@ -68,7 +70,7 @@ services:
       MILLSTREAM_NODE__ID: "12"
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-2:9092
-    volumes: ["broker-2:/var/lib/millstream"]
+    volumes: ["broker-2:/var/lib/millstream", "archive:/archive"]
   broker-3:
     <<: *node
     environment:
@@ -76,7 +78,7 @@ services:
       MILLSTREAM_NODE__ID: "13"
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-3:9092
-    volumes: ["broker-3:/var/lib/millstream"]
+    volumes: ["broker-3:/var/lib/millstream", "archive:/archive"]
   coordinator-1:
     <<: *node
     environment:
@@ -101,6 +103,7 @@ services:
     ports: ["127.0.0.1:9090:9090"]
 
 volumes:
+  archive: {}
   metadata-1: {}
   metadata-2: {}
   metadata-3: {}

@@ -53,6 +53,23 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# Keep old records in object storage. The other archive.* settings and log.local.retention.ms belong under `settings`.
+archive:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER. The bucket must exist. Empty: no archive.
+  url: ""
+  # The address of a server that is compatible with S3, such as http://minio.storage.svc:9000.
+  endpoint: ""
+  # The region of an S3 bucket.
+  region: ""
+  # A Secret whose keys become environment variables of the brokers, which read them when they start:
+  #   s3://  AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  #   gs://  GOOGLE_SERVICE_ACCOUNT_KEY
+  #   az://  AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY
+  # For a workload identity, set serviceAccount.annotations instead of keys.
+  existingSecret: ""
+  # For file://, the PersistentVolumeClaim that the brokers mount at FOLDER. Several brokers need ReadWriteMany.
+  existingClaim: ""
+
 kafka:
   # Open port 9093 of brokers and coordinators for Kafka clients.
   enabled: false
@@ -187,7 +204,7 @@ monitoring:
 
 networkPolicy:
   # Admit clients only from this namespace, and from namespaces with the label millstream-client=true.
-  # Outgoing connections, such as those to the destinations of alerts, are not restricted.
+  # Outgoing connections, such as those to the archive and to the destinations of alerts, are not restricted.
   enabled: true
   # Further NetworkPolicy peers that may connect as clients.
   extraClients: []
@@ -216,6 +233,7 @@ serviceAccount:
   create: true
   # Empty: the prefix of the object names.
   name: ""
+  # Such as eks.amazonaws.com/role-arn, for access to the archive.
   annotations: {}
 
 podSecurityContext:
@@ -236,5 +254,7 @@ maintenance:
   allowScaleDown: false
   # Allow weaker authentication or authorization than the installed release has, on either listener.
   allowWeakerAuth: false
+  # Allow another archive.url, or none. Copy the whole archive first, or its records are unreadable.
+  allowArchiveChange: false
   # The name of a metadata node's pod that lost its disk, and may format a new one.
   replaceLostDisk: ""

@@ -117,6 +117,7 @@ def upgrade(tmp_path, monkeypatch):
         ("shape=single", "shape=combined", "belong to the voters 100@millstream-node-0"),
         ("shape=combined", "shape=separate", "shape and the number of metadata nodes"),
         ("shape=separate", "shape=separate,metadata.replicas=5", "number of metadata nodes"),
+        ("archive.url=s3://logs", "image.tag=newer", "drop or change archive.url=s3://logs"),
         ("clusterId=old", "clusterId=new", "belong to the cluster old"),
         ("shape=single", "shape=single,fullnameOverride=new", "would start with empty volumes"),
         ("node.replicas=4", "node.replicas=3", "broker decommission"),

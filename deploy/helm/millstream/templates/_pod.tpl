@@ -52,6 +52,10 @@ envFrom:
       name: {{ $name }}
   - configMapRef:
       name: {{ $name }}-identity
+  {{- with and (has "broker" $workload.roles) ($values.archive).existingSecret }}
+  - secretRef:
+      name: {{ quote . }}
+  {{- end }}
 env:
   {{- range $variable, $path := $fields }}
   - name: {{ $variable }}
@@ -77,6 +81,10 @@ securityContext:
 volumeMounts:
   - name: data
     mountPath: /var/lib/millstream
+  {{- if and (has "broker" $workload.roles) ($values.archive).existingClaim }}
+  - name: archive
+    mountPath: {{ include "millstream.archiveFolder" $root | quote }}
+  {{- end }}
   {{- range include "millstream.secretVolumes" . | fromYamlArray }}
   - name: {{ .name }}
     mountPath: {{ .mountPath }}

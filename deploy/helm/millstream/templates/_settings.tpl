@@ -28,6 +28,9 @@
   "default.replication.factor" $factor
   "offsets.topic.replication.factor" $factor
 -}}
+{{- range $name, $value := pick (.Values.archive | default dict) "url" "endpoint" "region" -}}
+  {{- if $value }}{{ $_ := set $settings (print "archive." $name) $value }}{{ end -}}
+{{- end -}}
 {{- include "millstream.variables" (mergeOverwrite $settings .Values.settings) -}}
 {{- end -}}
 

@@ -44,6 +44,7 @@ An upgrade with --set or --values drops the earlier values, such as auth.enabled
 Going from {{ $installed.replicas }} to {{ .replicas }} brokers loses the replicas on the last pods. To keep them, set {{ .component }}.replicas={{ $installed.replicas }}. To remove them, run `millstream broker decommission` for them, and then set maintenance.allowScaleDown=true.
   {{- end }}
   {{- include "millstream.droppedRetention" (list $ $workload $installed) }}
+  {{- include "millstream.changedArchive" (list $ $installed) }}
   {{- with $installed.storage }}
     {{- if ne (.className | default "") ($workload.storage.className | default "") }}
 {{ $workload.component }}.storage.className cannot be changed, because existing volumes keep their class.
@@ -99,6 +100,11 @@ tls.enabled needs cert-manager, which this Kubernetes cluster does not have. Ins
 {{- end }}
 {{- if and (or $values.monitoring.podMonitor.enabled $values.monitoring.rules.enabled) (not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1")) }}
 monitoring.podMonitor and monitoring.rules need the Prometheus operator, which this Kubernetes cluster does not have.
+{{- end }}
+{{- range $kind, $name := dict "Secret" ($values.archive).existingSecret "PersistentVolumeClaim" ($values.archive).existingClaim }}
+  {{- if and $name (not (lookup "v1" $kind $.Release.Namespace $name)) }}
+Create the {{ $kind }} {{ $name }} first, because the pods cannot start without it.
+  {{- end }}
 {{- end }}
 {{- range $workload := include "millstream.workloads" . | fromJsonArray }}
   {{- range include "millstream.secretVolumes" (list $ $workload) | fromYamlArray }}

@@ -27,6 +27,7 @@ The shape combined needs at least three pods, but node.replicas is {{ $first.rep
   "^((advertised\\.)?listeners|listener\\.name\\..*)$" "external"
   "^kafka\\.(advertised\\.)?listener$" "kafka and external"
   "^syslog\\.((tls\\.)?listener|user)$" "syslog"
+  "^archive\\.(url|endpoint|region)$" "archive"
   "^console\\." "console"
   "^tls\\.(.*\\.file|client\\.auth|enable)$" "tls"
   "^(authentication\\.mode|authorization\\.mode|super\\.users|admin\\.token\\.file|cluster\\.secret\\.file|plaintext\\.credentials\\.allow)$" "auth"
@@ -43,6 +44,8 @@ The chart derives the setting {{ $name }} from {{ $owner }}. Remove it from sett
   {{- range concat $values.extraEnv (.extraEnv | default list) }}
     {{- if regexMatch "^MILLSTREAM_(LISTENER__NAME__.*__)?(AUTHENTICATION__MODE|AUTHORIZATION__MODE|TLS__CLIENT__AUTH)$" (toString .name) }}
 The chart derives {{ .name }} from auth, tls and external. Remove it from extraEnv.
+    {{- else if eq (toString .name) "MILLSTREAM_ARCHIVE__URL" }}
+The chart derives {{ .name }} from archive.url. Remove it from extraEnv.
     {{- end }}
   {{- end }}
   {{- range $resource, $limit := .resources.limits }}
@@ -99,6 +102,7 @@ Without TLS, clients inside Kubernetes cannot log in. Set tls.enabled=true or au
   {{- include "millstream.provisioningProblems" . }}
 {{- end }}
 {{- include "millstream.syslogProblems" . }}
+{{- include "millstream.archiveProblems" . }}
 {{- if and $values.console.origins (not $values.console.enabled) }}
 console.origins has no effect without console.enabled=true.
 {{- end }}

@@ -132,6 +132,9 @@ spec:
       {{- range include "millstream.secretVolumes" $both | fromYamlArray }}
       {{- $volumes = append $volumes (omit . "mountPath") }}
       {{- end }}
+      {{- with and (has "broker" .roles) ($.Values.archive).existingClaim }}
+      {{- $volumes = append $volumes (dict "name" "archive" "persistentVolumeClaim" (dict "claimName" .)) }}
+      {{- end }}
       {{- with concat $volumes $.Values.extraVolumes }}
       volumes:
         {{- toYaml . | nindent 8 }}
