@@ -7,6 +7,7 @@ AWS's shared files, which it does not read.
 import configparser
 import re
 from collections.abc import Mapping
+from urllib.parse import urlsplit
 
 from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.archive.store.location import check_endpoint, check_region
@@ -16,6 +17,14 @@ _ENDPOINT_VARIABLES = {
     "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
     "gs": (),
 }
+_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws")
+_KEYLESS_VARIABLES = (
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_METADATA_ENDPOINT",
+    "AWS_SKIP_SIGNATURE",
+)
 _S3_KEYS = ("access_key_id", "secret_access_key", "session_token")
 _SECRET_NAME = re.compile(r"((AWS|AZURE|GOOGLE)_\w*|secret_access_|session_)(?i:KEY|TOKEN|SECRET)")
 
@@ -46,6 +55,10 @@ def client_config(
         except ValueError as error:
             raise StoreError(Cause.MISCONFIGURED, f"the {name} {error}") from None
     if endpoint and scheme == "s3":
+        # Without keys, obstore asks EC2 for the machine's role, which no other server accepts.
+        has_credentials = "access_key_id" in config or _first(environment, *_KEYLESS_VARIABLES)
+        if not (has_credentials or str(urlsplit(endpoint).hostname).endswith(_AWS_DOMAINS)):
+            raise StoreError(Cause.CREDENTIALS, f"there are no credentials for {endpoint}")
         # obstore prefers this key, and would take it from the environment.
         config["aws_endpoint_url_s3"] = config["endpoint"]
     return config
