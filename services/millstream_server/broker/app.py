@@ -346,7 +346,9 @@ class BrokerApp:
 
         self._archive_loops["broker-checks-archive"] = archive.run
         self._attach_archiver(archive)
-        reads = ArchivedReads(self.replicas.context, archive, self._thread("archive-cache"))
+        reads = ArchivedReads(
+            self.replicas.context, archive, self._files, self._thread("archive-cache")
+        )
         self.replicas.reader.archived = reads
         self._archive_loops["broker-reads-archive"] = reads.run
 

@@ -16,7 +16,7 @@ from millstream_server.broker.replicas.filling import ArchivedFill, UnloadedErro
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import measure
-from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.runtime.system.interfaces import Executor, Files
 from millstream_server.storage.log.filled_spans import FilledSpan
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.aborted import AbortedIndex
@@ -38,11 +38,12 @@ class _ArchivedSpan(FilledSpan):
 class ArchivedReads:
     """Call the methods on the event loop, unless they say "any thread"."""
 
-    def __init__(self, context: BrokerContext, archive: ArchiveBinding, thread: Executor) -> None:
+    def __init__(
+        self, context: BrokerContext, archive: ArchiveBinding, files: Files, thread: Executor
+    ) -> None:
         self._context = context
         self._spans = context.directory.filled
-        directory = context.directory
-        folder = CacheFolder(directory.files, f"{directory.path}/{_CACHE_FOLDER}", thread)
+        folder = CacheFolder(files, f"{context.directory.path}/{_CACHE_FOLDER}", thread)
         self.access = ArchiveAccess(context, archive, folder)
         self.problems = self.access.problems
         self._segments = ArchivedSegments(context, self.access)
