@@ -18,6 +18,7 @@ from millstream._errors import (
     LogTruncatedError,
     MillstreamError,
     OffsetOutOfRangeError,
+    StorageError,
     UnsupportedCodecError,
     UnsupportedError,
 )
@@ -37,7 +38,9 @@ from millstream._fetch.nearest import AVOID_MS, Source
 from millstream._fetch.partition import Chunk, Failure, OffsetAndEpoch, Partition, Phase, Push
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey, pushed_bytes
+from millstream._loggers import get_logger
 
+_log = get_logger("millstream")
 # The retry time of a partition that waits for the application.
 NEVER_MS = 1 << 62
 # Close a stream after it has been unused for this long. A short pause does not close it.
@@ -322,6 +325,9 @@ class Fetcher:
         if isinstance(error, LogTruncatedError) and entry.HasField("truncated_offset"):
             error.details["truncated_offset"] = str(entry.truncated_offset)
         self.changed = True
+        if isinstance(error, StorageError) and partition.unreadable_at != partition.fetched:
+            partition.unreadable_at = partition.fetched
+            _log.warning("fetching %s failed, and will be retried: %s", name, entry.message)
         if error.retriable:
             partition.avoid(session.node_id, now_ms + AVOID_MS)
             self._retry_later(partition, now_ms, error.retry_after_ms)

@@ -157,6 +157,8 @@ class Partition:
         self.revoked = False
         # True if the last fetch was denied, so that a commit would be denied too.
         self.denied = False
+        # The fetch position for which a storage error was last logged.
+        self.unreadable_at: OffsetAndEpoch | None = None
         self.session: FetchSession | None = None
         self.token = 0
         self.leader_epoch: int | None = None
