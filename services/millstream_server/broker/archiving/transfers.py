@@ -46,7 +46,7 @@ class Transfers:
         self._manifest = manifest
         self._context = manifest.context
         self._log = manifest.replica.log
-        self._files = self._context.broker.directory.files
+        self._files = self._log.directory.files
 
     async def upload(self, segment: SealedSegment, offsets: range, stem: Stem) -> ArchivedSegment:
         """Upload a local segment from an offset on. Raises LogChangedError if the segment has left
