@@ -160,6 +160,7 @@ class BrokerApp:
         self._fills = sealed_jobs() if sealed_jobs else fill_workers()
         self._rewrites = sealed_jobs() if sealed_jobs else rewrite_worker(config.seal_niceness)
         self._disk: Disk | None = None
+        self._files = files
         self._archive_store = archive_store
         # The tasks that run only with an archive, by name.
         self._archive_loops: dict[str, Callable[[], Coroutine[None, None, None]]] = {}
