@@ -119,6 +119,10 @@ class _Draft:
             raise ValueError(f"the segment at offset {base} is empty")
         self._open_around(base)
         self._open_around(end)
+        for span in self._spans:
+            if isinstance(span, PageRef) and (span.base_offset, span.end_offset) == (base, end):
+                self._open(span)  # It may list this very segment.
+                break
         for old in self._remove(lambda span: span.base_offset < end and span.end_offset > base):
             if max(old.base_offset, start_offset) < base or old.end_offset > end:
                 raise ValueError(
