@@ -157,6 +157,9 @@ test/campaigns: setup ## Check that the campaigns and the demo pass, and that th
 test/helm: setup ## Install, upgrade and roll back the chart on a temporary Kubernetes API server
 	@$(BIN)/python -m pytest tests/helm
 
+test/sql: setup ## Run the manual's recipes for DuckDB and Spark on a folder and on MinIO: PROGRAMS
+	@$(BIN)/python -m pytest tests/sql
+
 test/lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
 	@$(BIN)/python -m tools.checks.lowest_versions $(ONLY)
 
