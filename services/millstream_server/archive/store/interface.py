@@ -110,7 +110,8 @@ class ObjectStore(ABC):
                 yield listed
 
     async def folders(self, folder: str) -> list[str]:
-        """Return the sorted names of a folder's direct subfolders."""
+        """Return the sorted names of a folder's direct subfolders. Some servers, such as SeaweedFS,
+        also list empty ones."""
         folder = folder.removesuffix("/")
         async with self._request("list", folder):
             return sorted(await self._folders(folder))

@@ -5,11 +5,13 @@ import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 
 from obstore.exceptions import BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from millstream_server.archive.store.cloud.diagnosis import diagnose, redacted
+from millstream_server.archive.store.cloud.digests import PartDigests
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S, Listed, ObjectStore
 from millstream_server.archive.store.location import Location
@@ -44,7 +46,10 @@ class BucketStore(ObjectStore):
         super().__init__(url, timeout_ms)
         self._secrets = secrets
         self._threads = StoreThreads("archive-upload", 4)
-        self._uploads: set[asyncio.Task[None]] = set()
+        self._uploads: set[asyncio.Task[str]] = set()
+        # The clouds are reached over TLS, and S3 checks each body against its signed SHA-256. Other
+        # servers may not: SeaweedFS stores a body that was corrupted in transit.
+        self._verifies_content = "endpoint" in config
         timeout = timedelta(milliseconds=timeout_ms)
         transfer = timedelta(seconds=SINGLE_REQUEST_BYTES_MAX / SLOWEST_BYTES_PER_S)
         try:
@@ -72,45 +77,71 @@ class BucketStore(ObjectStore):
         self._threads.close()
 
     async def _write(self, key: str, source: Source) -> None:
-        if source.size <= SINGLE_REQUEST_BYTES_MAX:
-            data = await self._threads.run(lambda: b"".join(iter(source.read, b"")))
-            with self._diagnosing():
-                await self._client.put_async(key, data, use_multipart=False)
-            return
-        # obstore aborts a multipart upload if its source fails, but not if it is cancelled, and
-        # the parts would then be billed forever. So it runs on until it finds the source closed.
-        upload = asyncio.create_task(self._write_parts(key, source))
-        self._uploads.add(upload)
-        upload.add_done_callback(self._forget)
-        await asyncio.wait([upload])
-        upload.result()
+        is_single = source.size <= SINGLE_REQUEST_BYTES_MAX
+        sent = PartDigests(SINGLE_REQUEST_BYTES_MAX if is_single else _PART_BYTES)
 
-    def _forget(self, upload: asyncio.Task[None]) -> None:
+        def read() -> bytes:
+            chunk = source.read()
+            if self._verifies_content:
+                sent.add(chunk)
+            return chunk
+
+        if is_single:
+            etag = await self._write_whole(key, read)
+        else:
+            self.counters.requests["put"] += math.ceil(source.size / _PART_BYTES) + 1
+            # obstore aborts a multipart upload if its source fails, but not if it is cancelled, and
+            # the parts would then be billed forever. So it runs until it finds the source closed.
+            upload = asyncio.create_task(self._write_parts(key, read))
+            self._uploads.add(upload)
+            upload.add_done_callback(self._forget)
+            await asyncio.wait([upload])
+            etag = upload.result()
+        if self._verifies_content and etag.strip('"') != sent.etag():
+            await self._read_back(key, source.size, sent)
+
+    def _forget(self, upload: asyncio.Task[str]) -> None:
         self._uploads.discard(upload)
         if not upload.cancelled():
             upload.exception()  # Otherwise asyncio logs the error of a cancelled caller's upload.
 
-    async def _write_parts(self, key: str, source: Source) -> None:
+    async def _write_whole(self, key: str, read: Callable[[], bytes]) -> str:
+        data = await self._threads.run(lambda: b"".join(iter(read, b"")))
+        with self._diagnosing():
+            result = await self._client.put_async(key, data, use_multipart=False)
+        return result["e_tag"] or ""
+
+    async def _write_parts(self, key: str, read: Callable[[], bytes]) -> str:
         local_errors: list[OSError] = []
 
         async def chunks() -> AsyncIterator[bytes]:
             try:
-                while chunk := await self._threads.run(source.read):
+                while chunk := await self._threads.run(read):
                     yield chunk
             except OSError as error:
                 local_errors.append(error)
                 raise
 
-        self.counters.requests["put"] += math.ceil(source.size / _PART_BYTES) + 1
         try:
             with self._diagnosing():
-                await self._client.put_async(
+                result = await self._client.put_async(
                     key, chunks(), use_multipart=True, chunk_size=_PART_BYTES, max_concurrency=2
                 )
         except StoreError:
             if local_errors:
                 raise local_errors[0] from None
             raise
+        return result["e_tag"] or ""
+
+    async def _read_back(self, key: str, size: int, sent: PartDigests) -> None:
+        """Verify an object whose ETag is unexpected, as that of an encrypted object always is."""
+        stored = PartDigests(sent.part_bytes)
+        for position in range(0, size, _PART_BYTES):
+            data = await self.get_range(key, position, min(_PART_BYTES, size - position))
+            await self._threads.run(partial(stored.add, data))
+        if stored.etag() != sent.etag():
+            await self.delete([key])
+            raise StoreError(Cause.FAILED, "the server stored other bytes than were sent")
 
     async def _read(self, key: str) -> bytes:
         with self._diagnosing():

@@ -136,9 +136,18 @@ async def test_an_upload_that_is_corrupted_in_transit_leaves_nothing(
 
     before = s3_server.unfinished_uploads()
     proxy.intercept = corrupt_last_part
-    assert "SHA256Mismatch" in str(await error_of(store.upload("a", [data])))
+    assert (await error_of(store.upload("a", [data]))).cause is Cause.FAILED
     assert s3_bucket.keys() == []
     assert s3_server.unfinished_uploads() <= before
+
+
+async def test_an_object_with_an_unexpected_etag_is_read_back(store, proxy, s3_bucket):
+    await store.put("a", b"stored")
+    ignored = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
+    proxy.intercept = lambda line, _body: ignored if line.startswith("PUT") else None
+    await store.put("a", b"stored")
+    assert "stored other bytes" in str(await error_of(store.put("a", b"wanted")))
+    assert s3_bucket.keys() == []
 
 
 async def test_a_cancelled_multipart_upload_is_aborted(store, s3_server, s3_bucket):
