@@ -1,7 +1,11 @@
-"""Runs the broker's search over one partition, both as batches and as sealed files."""
+"""Runs the broker's search over one partition, as batches, sealed files or archived files."""
 
 import os
+import re
 from itertools import pairwise
+from pathlib import Path
+
+from msgspec import msgpack
 
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -10,6 +14,7 @@ from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.logs.queries.scanning.sealed.scanner import SealedScanner
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.run import run_job
+from millstream_server.storage.sealed.cached import CachedRanges, Extent, Missing, RemoteFile
 from millstream_server.storage.sealed.jobs import PlainSource, RewriteJob, Rewritten, SealedPaths
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.stored_batches import covered, framed
@@ -73,3 +78,45 @@ class SealedLog(UnsealedLog):
         self.needs_refresh |= result.needs_refresh
         self.scans.append((request, result.response))
         return result.response
+
+
+class ArchivedLog(SealedLog):
+    """Each scan begins with an empty cache, and receives exactly the bytes that it misses."""
+
+    def restart_worker(self):
+        super().restart_worker()
+        #: The ``Missing`` of each round trip.
+        self.downloads = []
+
+    async def search_chunk(self, partition, request):
+        response = await super().search_chunk(partition, request)
+        for rest in response.remaining:
+            rest.is_archived = True
+        return response
+
+    def _scan(self, request, paths):
+        parquet, index = _PartialFile(paths.parquet), _PartialFile(paths.index)
+        while True:
+            source = {"parquet": parquet.view(), "index": index.view()}
+            result = self._scanner.scan(pb.ScanTask(request=request, archived=source), self.is_late)
+            if result.HasField("response"):
+                assert not result.needs_refresh
+                return result.response
+            self.downloads.append(missing := msgpack.decode(result.missing.ranges, type=Missing))
+            (index if missing.file == index.file else parquet).load(missing.ranges)
+
+
+class _PartialFile:
+    def __init__(self, path):
+        self._data = Path(path).read_bytes()
+        self._is_loaded = bytearray(len(self._data))
+        self.file = RemoteFile(path, len(self._data))
+
+    def load(self, ranges):
+        for position, length in ranges:
+            self._is_loaded[position : position + length] = b"1" * length
+
+    def view(self):
+        runs = [run.span() for run in re.finditer(b"1+", self._is_loaded)]
+        extents = tuple(Extent(start, end, data=self._data[start:end]) for start, end in runs)
+        return msgpack.encode(CachedRanges(self.file, extents))

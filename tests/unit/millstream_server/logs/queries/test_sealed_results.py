@@ -1,4 +1,4 @@
-"""A search returns the same results before and after its records are sealed."""
+"""A search returns the same results before and after its records are sealed or archived."""
 
 import json
 from itertools import count
@@ -23,7 +23,7 @@ from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.markers import Marker, marker_batch
 from tests.fakes.disguised_lines import MUTATIONS, queries_about
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.sealed_search import SealedLog, UnsealedLog
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.search_reference import random_query, random_records
 from tests.fakes.stored_batches import placed, records_in, stored_batch, stored_kafka_batch
 from tests.log_formats import WRAPPERS
@@ -151,6 +151,13 @@ async def test_sealed_records_give_the_same_hits_and_counts(seed, tmp_path):
     sealed = SealedLog(tmp_path, *random_log(random), files=random.choice((1, 3)))
     await compare(random, sealed, 25)
     assert not sealed.needs_refresh
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_archived_records_give_the_same_hits_and_counts(seed, tmp_path):
+    random = Random(f"archive {seed}")
+    archived = ArchivedLog(tmp_path, *random_log(random), files=1 + seed % 2, group_bytes=1500)
+    await compare(random, archived, 15)
 
 
 @pytest.mark.parametrize("damage", ["missing", "truncated", "zeroed", "foreign"])

@@ -1,4 +1,4 @@
-"""A search of sealed segments decompresses only the row groups that it needs."""
+"""A search of sealed segments decompresses and downloads only the row groups that it needs."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 from millstream_server.logs.queries.scanning import scan
 from millstream_server.sealing.parquet.reader import SealedFile
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.sealed_search import SealedLog
+from tests.fakes.sealed_search import ArchivedLog, SealedLog
 from tests.fakes.stored_batches import stored_batch
 
 LINES, FILES, GROUPS_PER_FILE = 9600, 24, 4
@@ -129,3 +129,37 @@ def test_a_worker_starts_without_pyarrow_and_numpy():
     program = "import sys, millstream_server.logs.queries.worker; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert not {"pyarrow", "numpy"}.intersection(modules)
+
+
+@pytest.fixture(scope="module")
+def archived(tmp_path_factory, stored):
+    """One file of 48 row groups."""
+    return ArchivedLog(tmp_path_factory.mktemp("archived"), stored.batches, group_bytes=21_400)
+
+
+@pytest.mark.parametrize(
+    ("asked", "round_trips_max", "percent_max"),
+    [
+        ({"query": trace_id(9000)}, 1, 2),
+        ({"query": trace_id(LINES)}, 0, 0),
+        ({"newest_first": True, "limit": 10}, 2, 4),
+        ({"count": {"fields": ["level"]}}, 1, 1),
+        ({"query": "service=shop", "count": {"fields": ["status"]}}, 6, 6),
+        ({"query": "0000"}, 12, 70),
+    ],
+)
+async def test_a_search_of_the_archive_downloads_few_rows_in_few_round_trips(
+    archived, asked, round_trips_max, percent_max
+):
+    archived.restart_worker()
+    await archived.search(**asked)
+    rows = [missing for missing in archived.downloads if not missing.is_index]
+    size_bytes = sum(length for missing in rows for _, length in missing.ranges)
+    assert len(rows) <= round_trips_max
+    assert 100 * size_bytes / archived.downloads[0].file.size_bytes <= percent_max
+
+
+async def test_the_stripes_for_many_ids_are_downloaded_together(archived):
+    archived.restart_worker()
+    await archived.search(" OR ".join(trace_id(LINES + number) for number in range(8)))
+    assert sum(missing.file.key.endswith("index") for missing in archived.downloads) <= 3
