@@ -96,12 +96,12 @@ class Leaders:
         self, partition: PartitionRange, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
         leader, now_ms = self._leader(partition), self._context.clock.monotonic_ms
-        if request.is_archived and leader in self._outages:
+        if request.is_archived and not request.standing and leader in self._outages:
             until_ms, failure = self._outages[leader]
             if now_ms() < until_ms:
                 return pb.SearchSpanResponse(archive_failure=failure)
         response = await self._search_at(leader, request)
-        if response.archive_failure and not request.standing:
+        if response.archive_failure:
             self._outages[leader] = now_ms() + _OUTAGE_MS, response.archive_failure
         return response
 

@@ -94,7 +94,11 @@ class StandingQueries:
         place = PartitionRange(line.topic, line.topic_id, line.partition)
         with suppress(ServiceError, TimeoutError):
             async with asyncio.timeout(timeout_s):
-                return (await self._calls.leaders.search_chunk(place, request)).hits
+                response = await self._calls.leaders.search_chunk(place, request)
+                if any(rest.is_archived for rest in response.remaining):
+                    request.is_archived = True
+                    response = await self._calls.leaders.search_chunk(place, request)
+                return response.hits
         return []
 
 
