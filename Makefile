@@ -245,6 +245,9 @@ bench/small: setup ## Compare the cost of small requests with an earlier version
 bench/search: setup ## Measure disk use, sealing and searches of logs, beside grep: MEGABYTES REPEAT SECONDS ONLY BASELINE CORPUS VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.search
 
+bench/archive: setup ## Measure searches, consumers, producers and requests with an archive on MinIO: MEGABYTES DELAY REPEAT SECONDS ONLY
+	@$(BIN)/python -m tools.benchmarks.archive
+
 bench/alerts: setup ## Measure the CPU time of 100 alert rules, and how soon alerts fire: ONLY SECONDS PARTITIONS
 	@$(BIN)/python -m tools.benchmarks.alerts
 
