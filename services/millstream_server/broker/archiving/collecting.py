@@ -1,13 +1,12 @@
 """Deletes the objects that a partition no longer needs. ``archive/garbage.py`` has the rules."""
 
 from collections.abc import Iterable, Set
-from contextlib import suppress
 
 from millstream_server.archive.garbage import GracePeriods, deletable, is_abandoned
 from millstream_server.archive.manifests.format import Head, PageRef
 from millstream_server.archive.manifests.names import HEAD
-from millstream_server.archive.store.errors import MissingObjectError
-from millstream_server.broker.archiving.led_manifest import LedManifest
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
 from millstream_server.broker.archiving.set_aside import pinned_names
 
 # Garbage is deleted in batches, at most this many times per grace period.
@@ -94,7 +93,12 @@ class Collecting:
         await self._context.delete([*heads, *map(folder.key, names)])
 
     async def _delete_page(self, page: PageRef, pinned: Set[str]) -> None:
-        with suppress(MissingObjectError):  # An earlier attempt has deleted it, after its segments.
+        try:
             segments = await self._context.archive.manifests.page(self._manifest.folder, page)
-            await self._delete((name for segment in segments for name in segment.names), pinned)
-            await self._delete([page.page.name], pinned)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            # Most likely, an earlier attempt has deleted the page and its segments.
+            segments, self._manifest.needs_sweep = (), True
+        await self._delete((name for segment in segments for name in segment.names), pinned)
+        await self._delete([page.page.name], pinned)

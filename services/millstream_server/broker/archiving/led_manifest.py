@@ -2,14 +2,16 @@
 
 from collections.abc import AsyncIterator
 
+import structlog
 from msgspec.structs import replace
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.changes import Change, Limits
-from millstream_server.archive.manifests.format import ArchivedSegment, Head
+from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.rules.conflicts import (
     ConflictError,
@@ -20,6 +22,9 @@ from millstream_server.broker.archiving.rules.conflicts import (
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.cluster.archive_calls import PointerCommit
 
+_log = structlog.get_logger()
+# A retry cannot read an object after these failures.
+LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
 # A head lists the garbage of at most this many commits. A sweep finds that of the others.
 _SUPERSEDED_MAX = 128
 
@@ -130,8 +135,26 @@ class LedManifest:
     async def head(self) -> Head | None:
         """Return the committed head."""
         self.check_led()
-        pointer = self.pointer
-        return await self._archive.manifests.head(self.folder, pointer) if pointer else None
+        if (pointer := self.pointer) is None:
+            return None
+        try:
+            return await self._archive.manifests.head(self.folder, pointer)
+        except StoreError as error:
+            if error.cause not in LOST or not await self._restore_head(pointer):
+                raise
+        return await self._archive.manifests.head(self.folder, pointer)
+
+    async def _restore_head(self, pointer: ArchivePointer) -> bool:
+        """Replace a lost head with its published copy. Return False if that is lost too."""
+        if pointer.head not in await self.check():
+            return False
+        data = await self._archive.store.get(self.folder.published_key(pointer.head))
+        if ObjectRef.of(pointer.head, data).crc32c != pointer.head_crc32c:
+            return False
+        key = self.folder.key(pointer.head)
+        await self._archive.store.put(key, data)
+        _log.warning("a missing or corrupt manifest was restored from its copy", path=key)
+        return True
 
     async def segments(
         self, head: Head | None, start_offset: int = 0, end_offset: int | None = None

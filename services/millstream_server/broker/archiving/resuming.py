@@ -38,6 +38,7 @@ async def resume(manifest: LedManifest) -> str:
     added: tuple[ArchivedSegment, ...] = ()
     if part:
         added = (await Transfers(manifest).copy_part(dropped[0], part, manifest.new_stem(head)),)
+    manifest.check_led()
     if start_offset > log.start_offset:
         await context.offsets.delete_in_isr(manifest.replica, start_offset)
     change = Change(

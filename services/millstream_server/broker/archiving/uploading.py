@@ -27,6 +27,8 @@ class Uploading:
         # The log's segments at the last inspection, and the sealed ones that may need an upload.
         self._seen: tuple[Segment, ...] = ()
         self._pending: list[SealedSegment] = []
+        # The latest empty head. After tiering was switched off, every segment is pending again.
+        self._emptied_by = ""
         # The segments that end at or below this offset are due.
         self._due_offset = 0
         # When the waiting records were appended, were sealed, and became due.
@@ -72,7 +74,9 @@ class Uploading:
         self.overdue.observe(offset, self._due_offset, now_ms)
 
     def _find_pending(self) -> None:
-        segments = self._replica.log.segments.all
+        segments, pointer = self._replica.log.segments.all, self._manifest.pointer
+        if pointer and not pointer.segment_count and pointer.head != self._emptied_by:
+            self._seen, self._emptied_by = (), pointer.head
         if segments is not self._seen:
             done = set(self._seen).difference(self._pending)
             self._seen = segments
