@@ -35,6 +35,7 @@ CASES = {
     "Subscribe": ({"topic": "a", "newest": 1}, [("READ", A)]),
     "ListOffsets": ({"queries": [{"topic": "a"}]}, [("DESCRIBE", A)]),
     "DeleteRecords": ({"deletions": [{"topic": "a", "before_offset": 0}]}, [("DELETE", A)]),
+    "ResumeArchiving": ({"topic": "a"}, [("DELETE", A)]),
     "DescribeLogDirs": ({}, SEE_CLUSTER),
     "ListFields": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "ListPatterns": ({"topics": ["a"], "query": "("}, [("READ", A)]),

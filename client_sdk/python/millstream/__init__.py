@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     )
     from millstream._admin.async_admin import AsyncAdmin
     from millstream._admin.monitoring_types import (
+        ArchiveUsage,
         BrokerUsage,
         ClusterHealth,
         GroupLag,
@@ -158,6 +159,7 @@ _MODULES = {
         "ReassignmentInfo",
     ),
     "_admin.monitoring_types": (
+        "ArchiveUsage",
         "BrokerUsage",
         "ClusterHealth",
         "GroupLag",
@@ -247,6 +249,7 @@ __all__ = [
     "AlertInfo",
     "AlertRule",
     "AlertSample",
+    "ArchiveUsage",
     "AsyncAdmin",
     "AsyncConsumer",
     "AsyncProducer",

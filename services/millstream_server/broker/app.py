@@ -22,6 +22,7 @@ from millstream_server.alerts.serving.saved_searches import (
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
 from millstream_server.broker.disk_space.monitor import DiskMonitor
@@ -42,6 +43,7 @@ from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
 from millstream_server.broker.maintenance.sealing.scheduler import Sealing
 from millstream_server.broker.maintenance.upkeep import Upkeep
+from millstream_server.broker.monitoring.archive_metrics import ArchiveMetrics
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
 from millstream_server.broker.produce.appender import Appender
@@ -316,6 +318,7 @@ class BrokerApp:
             Subscribing(self.replicas, routing, self._peers),
             Searches(search),
             self.offsets,
+            Resuming(self.replicas, routing, self._peers),
             self.path,
         )
         self._attach_alerts(search, authorizer)
@@ -323,6 +326,7 @@ class BrokerApp:
             self._attach_archive(context.archive)
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)
+        self._registry.register(ArchiveMetrics(self.replicas))
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)

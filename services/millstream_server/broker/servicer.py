@@ -20,6 +20,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.fetch.fetch_stream import FetchStream
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
@@ -66,6 +67,7 @@ class BrokerServicer:
         subscribing: Subscribing,
         searches: Searches,
         offsets: Offsets,
+        resuming: Resuming,
         path: str,
     ) -> None:
         self._replicas = replicas
@@ -74,6 +76,7 @@ class BrokerServicer:
         self._subscribing = subscribing
         self._searches = searches
         self._offsets = offsets
+        self._resuming = resuming
         self._path = path
         self._counters = replicas.context.counters
         # The tasks of the open streams, which are cancelled when the broker stops.
@@ -148,6 +151,12 @@ class BrokerServicer:
     ) -> pb.DeleteRecordsResponse:
         """Advance log start offsets."""
         return await self._offsets.delete_records(request, caller)
+
+    async def resume_archiving(
+        self, request: pb.ResumeArchivingRequest, caller: Caller
+    ) -> pb.ResumeArchivingResponse:
+        """Resume the stopped uploads of a partition."""
+        return await self._resuming.resume(request, caller)
 
     async def describe_log_dirs(
         self, request: pb.DescribeLogDirsRequest, caller: Caller
@@ -254,6 +263,13 @@ BROKER_SERVICE = Service(
         lambda request: topics(entry.topic for entry in request.deletions),
         audit=Audit(details=_deleted_records),
         api="delete_records",
+    ),
+    Row(
+        "ResumeArchiving",
+        BrokerServicer.resume_archiving,
+        Operation.DELETE,
+        lambda request: topics([request.topic]),
+        audit=Audit(details=lambda request, names: {"partition": request.partition}),
     ),
     Row(
         "DescribeLogDirs",

@@ -91,6 +91,7 @@ COMMANDS: Sequence[Command | Group] = (
             Command("delete", "topic:delete", Access.CONFIRM, ("rm",)),
             Command("add-partitions", "topic:add_partitions", Access.WRITE),
             Command("trim", "trim:trim", Access.CONFIRM, ("delete-records",)),
+            Command("resume-archiving", "archiving:resume", Access.CONFIRM),
             Command(
                 "describe-config",
                 "topic_config:describe_config",

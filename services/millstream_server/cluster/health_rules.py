@@ -67,6 +67,14 @@ class Code(StrEnum):
     ALERT_RULES_DOUBTFUL = "ALERT_RULES_DOUBTFUL"
     ALERT_DELIVERY_FAILING = "ALERT_DELIVERY_FAILING"
     ALERT_HISTORY_INCOMPLETE = "ALERT_HISTORY_INCOMPLETE"
+    ARCHIVE_AWAITS_UPGRADE = "ARCHIVE_AWAITS_UPGRADE"
+    ARCHIVE_NOT_CONFIGURED = "ARCHIVE_NOT_CONFIGURED"
+    ARCHIVE_MISMATCH = "ARCHIVE_MISMATCH"
+    ARCHIVE_UNUSABLE = "ARCHIVE_UNUSABLE"
+    ARCHIVE_CLEANUP_FAILING = "ARCHIVE_CLEANUP_FAILING"
+    ARCHIVE_OBJECT_LOST = "ARCHIVE_OBJECT_LOST"
+    ARCHIVE_STOPPED = "ARCHIVE_STOPPED"
+    ARCHIVE_BACKLOG = "ARCHIVE_BACKLOG"
     # Only the command line reports these.
     CLUSTER_UNAVAILABLE = "CLUSTER_UNAVAILABLE"
     CHECK_FAILED = "CHECK_FAILED"
@@ -147,6 +155,8 @@ class DiskFacts(NamedTuple):
     limit_obstacle: str = ""
     sealing_obstacle: str = ""
     limit_has_deleted: bool = False
+    #: True if the broker has a replica whose records are not being uploaded to the archive.
+    awaits_uploads: bool = False
 
 
 class ClusterFacts(NamedTuple):
@@ -308,7 +318,7 @@ def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
 def _rejecting(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
     count = len(disk.rejected_topics)
     topics = counted(count, "fast-growing topic")
-    topics += _examples(filter(may_name, disk.rejected_topics), count)
+    topics += examples(filter(may_name, disk.rejected_topics), count)
     text = f"{_disk_use(disk)}, so writes to {topics} are rejected: {_disk_remedy(disk)}"
     return Finding(Code.DISK_REJECTS_TOPICS, Severity.CRITICAL, text, (disk.node_id,))
 
@@ -329,6 +339,11 @@ def _disk_use(disk: DiskFacts) -> str:
 
 
 def _disk_remedy(disk: DiskFacts) -> str:
+    if disk.awaits_uploads:
+        return (
+            "records stay on the disk until they are archived, so get the uploads going again "
+            "(`millstream topic list` shows them), or add disk space"
+        )
     limit = (
         "a lower disk limit"
         if disk.limit_bytes
@@ -495,7 +510,7 @@ def _check_partitions(
         if may_name(partition.topic)
     )
     count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
-    return [Finding(code, severity, f"{count} {state}{_examples(named, len(partitions))}")]
+    return [Finding(code, severity, f"{count} {state}{examples(named, len(partitions))}")]
 
 
 def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[Finding]:
@@ -509,8 +524,8 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
     )
     if topics := list(dict.fromkeys(short)):
         count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
-        examples = _examples(filter(may_name, topics), len(topics))
-        text = f"{count} fewer than {layout.factor} replicas{examples}"
+        named = examples(filter(may_name, topics), len(topics))
+        text = f"{count} fewer than {layout.factor} replicas{named}"
         finding = Finding(Code.LOW_REPLICATION_FACTOR, Severity.WARNING, text)
         findings += _with_command([finding], "cluster replicate")
     crowded = [
@@ -550,7 +565,8 @@ def _is_remote(host: str) -> bool:
         return host not in ("", "localhost")
 
 
-def _examples(names: Iterable[str], total: int) -> str:
+def examples(names: Iterable[str], total: int) -> str:
+    """Return the first few names in parentheses after a space, or nothing if there are none."""
     shown = list(islice(names, _EXAMPLES_MAX))
     more = ", …" if total > len(shown) else ""
     return f" ({', '.join(shown)}{more})" if shown else ""

@@ -3011,6 +3011,116 @@ func (x *LogDirPartition) GetOfflineReason() string {
 	return ""
 }
 
+// The partition whose uploads to resume.
+type ResumeArchivingRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
+	Forwarded     bool `protobuf:"varint,3,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeArchivingRequest) Reset() {
+	*x = ResumeArchivingRequest{}
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeArchivingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeArchivingRequest) ProtoMessage() {}
+
+func (x *ResumeArchivingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeArchivingRequest.ProtoReflect.Descriptor instead.
+func (*ResumeArchivingRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ResumeArchivingRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ResumeArchivingRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ResumeArchivingRequest) GetForwarded() bool {
+	if x != nil {
+		return x.Forwarded
+	}
+	return false
+}
+
+// The result of resuming the uploads.
+type ResumeArchivingResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A text for people that says how the archive changed. Empty if the uploads had not stopped.
+	Outcome       string `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeArchivingResponse) Reset() {
+	*x = ResumeArchivingResponse{}
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeArchivingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeArchivingResponse) ProtoMessage() {}
+
+func (x *ResumeArchivingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeArchivingResponse.ProtoReflect.Descriptor instead.
+func (*ResumeArchivingResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ResumeArchivingResponse) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 var File_millstream_v1_broker_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_broker_service_proto_rawDesc = "" +
@@ -3271,7 +3381,13 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x06 \x01(\x04R\x0elogStartOffset\x12$\n" +
 	"\x0elog_end_offset\x18\a \x01(\x04R\flogEndOffset\x12*\n" +
 	"\x11synced_end_offset\x18\b \x01(\x04R\x0fsyncedEndOffset\x12%\n" +
-	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason*J\n" +
+	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason\"j\n" +
+	"\x16ResumeArchivingRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1c\n" +
+	"\tforwarded\x18\x03 \x01(\bR\tforwarded\"3\n" +
+	"\x17ResumeArchivingResponse\x12\x18\n" +
+	"\aoutcome\x18\x01 \x01(\tR\aoutcome*J\n" +
 	"\x04Acks\x12\x14\n" +
 	"\x10ACKS_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tACKS_NONE\x10\x01\x12\x0f\n" +
@@ -3287,14 +3403,15 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x0eIsolationLevel\x12\x1f\n" +
 	"\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12$\n" +
 	" ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x01\x12\"\n" +
-	"\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x022\xe9\x04\n" +
+	"\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x022\xcb\x05\n" +
 	"\rBrokerService\x12L\n" +
 	"\aProduce\x12\x1d.millstream.v1.ProduceRequest\x1a\x1e.millstream.v1.ProduceResponse(\x010\x01\x12K\n" +
 	"\x05Fetch\x12\x1b.millstream.v1.FetchRequest\x1a\x1c.millstream.v1.FetchResponse\"\x03\x90\x02\x01(\x010\x01\x12H\n" +
 	"\aPublish\x12\x1d.millstream.v1.PublishRequest\x1a\x1e.millstream.v1.PublishResponse\x12U\n" +
 	"\tSubscribe\x12\x1f.millstream.v1.SubscribeRequest\x1a .millstream.v1.SubscribeResponse\"\x03\x90\x02\x010\x01\x12Y\n" +
 	"\vListOffsets\x12!.millstream.v1.ListOffsetsRequest\x1a\".millstream.v1.ListOffsetsResponse\"\x03\x90\x02\x01\x12Z\n" +
-	"\rDeleteRecords\x12#.millstream.v1.DeleteRecordsRequest\x1a$.millstream.v1.DeleteRecordsResponse\x12e\n" +
+	"\rDeleteRecords\x12#.millstream.v1.DeleteRecordsRequest\x1a$.millstream.v1.DeleteRecordsResponse\x12`\n" +
+	"\x0fResumeArchiving\x12%.millstream.v1.ResumeArchivingRequest\x1a&.millstream.v1.ResumeArchivingResponse\x12e\n" +
 	"\x0fDescribeLogDirs\x12%.millstream.v1.DescribeLogDirsRequest\x1a&.millstream.v1.DescribeLogDirsResponse\"\x03\x90\x02\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
@@ -3311,7 +3428,7 @@ func file_millstream_v1_broker_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_broker_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_millstream_v1_broker_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_millstream_v1_broker_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_millstream_v1_broker_service_proto_goTypes = []any{
 	(Acks)(0),                       // 0: millstream.v1.Acks
 	(Durability)(0),                 // 1: millstream.v1.Durability
@@ -3347,30 +3464,32 @@ var file_millstream_v1_broker_service_proto_goTypes = []any{
 	(*DescribeLogDirsResponse)(nil), // 31: millstream.v1.DescribeLogDirsResponse
 	(*LogDir)(nil),                  // 32: millstream.v1.LogDir
 	(*LogDirPartition)(nil),         // 33: millstream.v1.LogDirPartition
-	(*RecordBatch)(nil),             // 34: millstream.v1.RecordBatch
-	(ErrorReason)(0),                // 35: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                // 36: millstream.v1.RetryAdvice
-	(*Header)(nil),                  // 37: millstream.v1.Header
+	(*ResumeArchivingRequest)(nil),  // 34: millstream.v1.ResumeArchivingRequest
+	(*ResumeArchivingResponse)(nil), // 35: millstream.v1.ResumeArchivingResponse
+	(*RecordBatch)(nil),             // 36: millstream.v1.RecordBatch
+	(ErrorReason)(0),                // 37: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                // 38: millstream.v1.RetryAdvice
+	(*Header)(nil),                  // 39: millstream.v1.Header
 }
 var file_millstream_v1_broker_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.ProduceRequest.acks:type_name -> millstream.v1.Acks
 	4,  // 1: millstream.v1.ProduceRequest.partitions:type_name -> millstream.v1.ProducePartition
-	34, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
+	36, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
 	6,  // 3: millstream.v1.ProduceResponse.results:type_name -> millstream.v1.ProduceResult
-	35, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
+	37, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
 	1,  // 5: millstream.v1.ProduceResult.durability:type_name -> millstream.v1.Durability
-	36, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
+	38, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
 	8,  // 7: millstream.v1.FetchRequest.settings:type_name -> millstream.v1.FetchSettings
 	9,  // 8: millstream.v1.FetchRequest.positions:type_name -> millstream.v1.FetchPosition
 	10, // 9: millstream.v1.FetchRequest.removals:type_name -> millstream.v1.FetchRemoval
 	2,  // 10: millstream.v1.FetchSettings.isolation_level:type_name -> millstream.v1.IsolationLevel
 	12, // 11: millstream.v1.FetchResponse.partitions:type_name -> millstream.v1.FetchedPartition
-	35, // 12: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
-	36, // 13: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
-	34, // 14: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
+	37, // 12: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
+	38, // 13: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
+	36, // 14: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
 	14, // 15: millstream.v1.PublishRequest.records:type_name -> millstream.v1.PublishRecord
 	0,  // 16: millstream.v1.PublishRequest.acks:type_name -> millstream.v1.Acks
-	37, // 17: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
+	39, // 17: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
 	16, // 18: millstream.v1.PublishResponse.records:type_name -> millstream.v1.PublishedRecord
 	1,  // 19: millstream.v1.PublishResponse.durability:type_name -> millstream.v1.Durability
 	18, // 20: millstream.v1.SubscribeRequest.start:type_name -> millstream.v1.Position
@@ -3378,17 +3497,17 @@ var file_millstream_v1_broker_service_proto_depIdxs = []int32{
 	2,  // 22: millstream.v1.SubscribeRequest.isolation_level:type_name -> millstream.v1.IsolationLevel
 	21, // 23: millstream.v1.SubscribeResponse.records:type_name -> millstream.v1.SubscribedRecord
 	20, // 24: millstream.v1.SubscribeResponse.gap:type_name -> millstream.v1.SubscribedGap
-	37, // 25: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
+	39, // 25: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
 	23, // 26: millstream.v1.ListOffsetsRequest.queries:type_name -> millstream.v1.OffsetQuery
 	2,  // 27: millstream.v1.ListOffsetsRequest.isolation_level:type_name -> millstream.v1.IsolationLevel
 	18, // 28: millstream.v1.OffsetQuery.position:type_name -> millstream.v1.Position
 	25, // 29: millstream.v1.ListOffsetsResponse.answers:type_name -> millstream.v1.OffsetAnswer
-	35, // 30: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
-	36, // 31: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
+	37, // 30: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
+	38, // 31: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
 	27, // 32: millstream.v1.DeleteRecordsRequest.deletions:type_name -> millstream.v1.RecordDeletion
 	29, // 33: millstream.v1.DeleteRecordsResponse.results:type_name -> millstream.v1.RecordDeletionResult
-	35, // 34: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
-	36, // 35: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
+	37, // 34: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
+	38, // 35: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
 	32, // 36: millstream.v1.DescribeLogDirsResponse.log_dirs:type_name -> millstream.v1.LogDir
 	33, // 37: millstream.v1.LogDir.partitions:type_name -> millstream.v1.LogDirPartition
 	3,  // 38: millstream.v1.BrokerService.Produce:input_type -> millstream.v1.ProduceRequest
@@ -3397,16 +3516,18 @@ var file_millstream_v1_broker_service_proto_depIdxs = []int32{
 	17, // 41: millstream.v1.BrokerService.Subscribe:input_type -> millstream.v1.SubscribeRequest
 	22, // 42: millstream.v1.BrokerService.ListOffsets:input_type -> millstream.v1.ListOffsetsRequest
 	26, // 43: millstream.v1.BrokerService.DeleteRecords:input_type -> millstream.v1.DeleteRecordsRequest
-	30, // 44: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
-	5,  // 45: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
-	11, // 46: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
-	15, // 47: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
-	19, // 48: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
-	24, // 49: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
-	28, // 50: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
-	31, // 51: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
-	45, // [45:52] is the sub-list for method output_type
-	38, // [38:45] is the sub-list for method input_type
+	34, // 44: millstream.v1.BrokerService.ResumeArchiving:input_type -> millstream.v1.ResumeArchivingRequest
+	30, // 45: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
+	5,  // 46: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
+	11, // 47: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
+	15, // 48: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
+	19, // 49: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
+	24, // 50: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
+	28, // 51: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
+	35, // 52: millstream.v1.BrokerService.ResumeArchiving:output_type -> millstream.v1.ResumeArchivingResponse
+	31, // 53: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
+	46, // [46:54] is the sub-list for method output_type
+	38, // [38:46] is the sub-list for method input_type
 	38, // [38:38] is the sub-list for extension type_name
 	38, // [38:38] is the sub-list for extension extendee
 	0,  // [0:38] is the sub-list for field type_name
@@ -3454,7 +3575,7 @@ func file_millstream_v1_broker_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_broker_service_proto_rawDesc), len(file_millstream_v1_broker_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

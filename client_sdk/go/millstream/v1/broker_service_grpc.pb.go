@@ -27,6 +27,7 @@ const (
 	BrokerService_Subscribe_FullMethodName       = "/millstream.v1.BrokerService/Subscribe"
 	BrokerService_ListOffsets_FullMethodName     = "/millstream.v1.BrokerService/ListOffsets"
 	BrokerService_DeleteRecords_FullMethodName   = "/millstream.v1.BrokerService/DeleteRecords"
+	BrokerService_ResumeArchiving_FullMethodName = "/millstream.v1.BrokerService/ResumeArchiving"
 	BrokerService_DescribeLogDirs_FullMethodName = "/millstream.v1.BrokerService/DescribeLogDirs"
 )
 
@@ -81,6 +82,9 @@ type BrokerServiceClient interface {
 	// Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
 	// forwards it to the leaders.
 	DeleteRecords(ctx context.Context, in *DeleteRecordsRequest, opts ...grpc.CallOption) (*DeleteRecordsResponse, error)
+	// Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+	// topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
+	ResumeArchiving(ctx context.Context, in *ResumeArchivingRequest, opts ...grpc.CallOption) (*ResumeArchivingResponse, error)
 	// Describes the log directory of the broker that receives the call.
 	DescribeLogDirs(ctx context.Context, in *DescribeLogDirsRequest, opts ...grpc.CallOption) (*DescribeLogDirsResponse, error)
 }
@@ -168,6 +172,16 @@ func (c *brokerServiceClient) DeleteRecords(ctx context.Context, in *DeleteRecor
 	return out, nil
 }
 
+func (c *brokerServiceClient) ResumeArchiving(ctx context.Context, in *ResumeArchivingRequest, opts ...grpc.CallOption) (*ResumeArchivingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeArchivingResponse)
+	err := c.cc.Invoke(ctx, BrokerService_ResumeArchiving_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerServiceClient) DescribeLogDirs(ctx context.Context, in *DescribeLogDirsRequest, opts ...grpc.CallOption) (*DescribeLogDirsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeLogDirsResponse)
@@ -229,6 +243,9 @@ type BrokerServiceServer interface {
 	// Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
 	// forwards it to the leaders.
 	DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error)
+	// Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+	// topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
+	ResumeArchiving(context.Context, *ResumeArchivingRequest) (*ResumeArchivingResponse, error)
 	// Describes the log directory of the broker that receives the call.
 	DescribeLogDirs(context.Context, *DescribeLogDirsRequest) (*DescribeLogDirsResponse, error)
 	mustEmbedUnimplementedBrokerServiceServer()
@@ -258,6 +275,9 @@ func (UnimplementedBrokerServiceServer) ListOffsets(context.Context, *ListOffset
 }
 func (UnimplementedBrokerServiceServer) DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteRecords not implemented")
+}
+func (UnimplementedBrokerServiceServer) ResumeArchiving(context.Context, *ResumeArchivingRequest) (*ResumeArchivingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeArchiving not implemented")
 }
 func (UnimplementedBrokerServiceServer) DescribeLogDirs(context.Context, *DescribeLogDirsRequest) (*DescribeLogDirsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeLogDirs not implemented")
@@ -362,6 +382,24 @@ func _BrokerService_DeleteRecords_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _BrokerService_ResumeArchiving_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeArchivingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServiceServer).ResumeArchiving(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BrokerService_ResumeArchiving_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServiceServer).ResumeArchiving(ctx, req.(*ResumeArchivingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _BrokerService_DescribeLogDirs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DescribeLogDirsRequest)
 	if err := dec(in); err != nil {
@@ -398,6 +436,10 @@ var BrokerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteRecords",
 			Handler:    _BrokerService_DeleteRecords_Handler,
+		},
+		{
+			MethodName: "ResumeArchiving",
+			Handler:    _BrokerService_ResumeArchiving_Handler,
 		},
 		{
 			MethodName: "DescribeLogDirs",

@@ -80,6 +80,67 @@ func (HealthStatus) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{0}
 }
 
+// The state of the uploads to the archive.
+type ArchiveState int32
+
+const (
+	// Unknown, because no leader responded.
+	ArchiveState_ARCHIVE_STATE_UNSPECIFIED ArchiveState = 0
+	// Records are uploaded on time.
+	ArchiveState_ARCHIVE_STATE_ACTIVE ArchiveState = 1
+	// The topic's settings pause the uploads.
+	ArchiveState_ARCHIVE_STATE_PAUSED ArchiveState = 2
+	// Uploads fail or are overdue. The leader keeps retrying.
+	ArchiveState_ARCHIVE_STATE_BEHIND ArchiveState = 3
+	// The archive contradicts the log, so uploads wait for an operator.
+	ArchiveState_ARCHIVE_STATE_STOPPED ArchiveState = 4
+)
+
+// Enum value maps for ArchiveState.
+var (
+	ArchiveState_name = map[int32]string{
+		0: "ARCHIVE_STATE_UNSPECIFIED",
+		1: "ARCHIVE_STATE_ACTIVE",
+		2: "ARCHIVE_STATE_PAUSED",
+		3: "ARCHIVE_STATE_BEHIND",
+		4: "ARCHIVE_STATE_STOPPED",
+	}
+	ArchiveState_value = map[string]int32{
+		"ARCHIVE_STATE_UNSPECIFIED": 0,
+		"ARCHIVE_STATE_ACTIVE":      1,
+		"ARCHIVE_STATE_PAUSED":      2,
+		"ARCHIVE_STATE_BEHIND":      3,
+		"ARCHIVE_STATE_STOPPED":     4,
+	}
+)
+
+func (x ArchiveState) Enum() *ArchiveState {
+	p := new(ArchiveState)
+	*p = x
+	return p
+}
+
+func (x ArchiveState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ArchiveState) Descriptor() protoreflect.EnumDescriptor {
+	return file_millstream_v1_monitoring_service_proto_enumTypes[1].Descriptor()
+}
+
+func (ArchiveState) Type() protoreflect.EnumType {
+	return &file_millstream_v1_monitoring_service_proto_enumTypes[1]
+}
+
+func (x ArchiveState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ArchiveState.Descriptor instead.
+func (ArchiveState) EnumDescriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{1}
+}
+
 // Requests the health of the cluster.
 type DescribeHealthRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -436,8 +497,10 @@ type DescribeTopicUsageResponse struct {
 	// Ids of the brokers that are down or did not respond. The figures lack their replicas. If the request names topics, this
 	// has only brokers with replicas of those topics.
 	MissingBrokerIds []uint32 `protobuf:"varint,2,rep,packed,name=missing_broker_ids,json=missingBrokerIds,proto3" json:"missing_broker_ids,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// URL of the cluster's folder in the archive, which SQL engines read. Empty: no broker reported an archive.
+	ArchiveUrl    string `protobuf:"bytes,3,opt,name=archive_url,json=archiveUrl,proto3" json:"archive_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeTopicUsageResponse) Reset() {
@@ -484,6 +547,13 @@ func (x *DescribeTopicUsageResponse) GetMissingBrokerIds() []uint32 {
 	return nil
 }
 
+func (x *DescribeTopicUsageResponse) GetArchiveUrl() string {
+	if x != nil {
+		return x.ArchiveUrl
+	}
+	return ""
+}
+
 // The size and the traffic of a topic.
 type TopicUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -499,7 +569,7 @@ type TopicUsage struct {
 	OfflinePartitionCount uint32 `protobuf:"varint,5,opt,name=offline_partition_count,json=offlinePartitionCount,proto3" json:"offline_partition_count,omitempty"`
 	// Number of partitions that have a leader, and a replica that is not in the ISR.
 	UnderReplicatedPartitionCount uint32 `protobuf:"varint,6,opt,name=under_replicated_partition_count,json=underReplicatedPartitionCount,proto3" json:"under_replicated_partition_count,omitempty"`
-	// Bytes of one replica of each partition: the leader, or else the largest replica.
+	// Bytes on the disk of one replica of each partition: the leader, or else the largest replica.
 	SizeBytes uint64 `protobuf:"varint,7,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Bytes of all replicas.
 	DiskBytes uint64 `protobuf:"varint,8,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
@@ -513,8 +583,10 @@ type TopicUsage struct {
 	SealedDiskBytes uint64 `protobuf:"varint,12,opt,name=sealed_disk_bytes,json=sealedDiskBytes,proto3" json:"sealed_disk_bytes,omitempty"`
 	// Bytes of the records in those segments, as uncompressed batches.
 	SealedRecordBytes uint64 `protobuf:"varint,13,opt,name=sealed_record_bytes,json=sealedRecordBytes,proto3" json:"sealed_record_bytes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The sums of the partitions, with their highest lag and their worst state. Unset: the topic is not tiered.
+	Archive       *ArchiveUsage `protobuf:"bytes,14,opt,name=archive,proto3" json:"archive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicUsage) Reset() {
@@ -638,6 +710,113 @@ func (x *TopicUsage) GetSealedRecordBytes() uint64 {
 	return 0
 }
 
+func (x *TopicUsage) GetArchive() *ArchiveUsage {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+// The archived part of a topic or partition. Its newest records are usually also on the brokers' disks.
+type ArchiveUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Bytes of the archived segments with their indexes, without the objects that await deletion.
+	SizeBytes uint64 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// Number of offsets in those segments.
+	RecordCount uint64 `protobuf:"varint,2,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
+	// Bytes in the leader's log that are not archived yet. Unset: a leader did not respond.
+	BacklogBytes *uint64 `protobuf:"varint,3,opt,name=backlog_bytes,json=backlogBytes,proto3,oneof" json:"backlog_bytes,omitempty"`
+	// The upload lag: milliseconds since the oldest of those records was appended, or 0. Unset in the same case.
+	LagMs *uint64 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// The state of the uploads.
+	State ArchiveState `protobuf:"varint,5,opt,name=state,proto3,enum=millstream.v1.ArchiveState" json:"state,omitempty"`
+	// A clause for people that says why uploads are behind or stopped.
+	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
+	// True if the archive may still contain records below the log start offset.
+	StoresDeletedRecords bool `protobuf:"varint,7,opt,name=stores_deleted_records,json=storesDeletedRecords,proto3" json:"stores_deleted_records,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *ArchiveUsage) Reset() {
+	*x = ArchiveUsage{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveUsage) ProtoMessage() {}
+
+func (x *ArchiveUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveUsage.ProtoReflect.Descriptor instead.
+func (*ArchiveUsage) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ArchiveUsage) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *ArchiveUsage) GetRecordCount() uint64 {
+	if x != nil {
+		return x.RecordCount
+	}
+	return 0
+}
+
+func (x *ArchiveUsage) GetBacklogBytes() uint64 {
+	if x != nil && x.BacklogBytes != nil {
+		return *x.BacklogBytes
+	}
+	return 0
+}
+
+func (x *ArchiveUsage) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *ArchiveUsage) GetState() ArchiveState {
+	if x != nil {
+		return x.State
+	}
+	return ArchiveState_ARCHIVE_STATE_UNSPECIFIED
+}
+
+func (x *ArchiveUsage) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ArchiveUsage) GetStoresDeletedRecords() bool {
+	if x != nil {
+		return x.StoresDeletedRecords
+	}
+	return false
+}
+
 // The logs of a partition.
 type PartitionUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -648,14 +827,20 @@ type PartitionUsage struct {
 	// The leader's high watermark. Unset in the same cases.
 	HighWatermark *uint64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3,oneof" json:"high_watermark,omitempty"`
 	// The replicas, in the order of `Partition.replica_ids`.
-	Replicas      []*ReplicaUsage `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replicas []*ReplicaUsage `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// The archived part. Unset, like the following fields: the topic is not tiered.
+	Archive *ArchiveUsage `protobuf:"bytes,5,opt,name=archive,proto3" json:"archive,omitempty"`
+	// The first offset on the leader's disk. Earlier records are read from the archive. Unset: no leader responded.
+	LocalStartOffset *uint64 `protobuf:"varint,6,opt,name=local_start_offset,json=localStartOffset,proto3,oneof" json:"local_start_offset,omitempty"`
+	// The offset after the last archived record. Unset: nothing has been archived.
+	ArchiveEndOffset *uint64 `protobuf:"varint,7,opt,name=archive_end_offset,json=archiveEndOffset,proto3,oneof" json:"archive_end_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PartitionUsage) Reset() {
 	*x = PartitionUsage{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +852,7 @@ func (x *PartitionUsage) String() string {
 func (*PartitionUsage) ProtoMessage() {}
 
 func (x *PartitionUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +865,7 @@ func (x *PartitionUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionUsage.ProtoReflect.Descriptor instead.
 func (*PartitionUsage) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PartitionUsage) GetPartition() uint32 {
@@ -711,6 +896,27 @@ func (x *PartitionUsage) GetReplicas() []*ReplicaUsage {
 	return nil
 }
 
+func (x *PartitionUsage) GetArchive() *ArchiveUsage {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+func (x *PartitionUsage) GetLocalStartOffset() uint64 {
+	if x != nil && x.LocalStartOffset != nil {
+		return *x.LocalStartOffset
+	}
+	return 0
+}
+
+func (x *PartitionUsage) GetArchiveEndOffset() uint64 {
+	if x != nil && x.ArchiveEndOffset != nil {
+		return *x.ArchiveEndOffset
+	}
+	return 0
+}
+
 // The log of one replica.
 type ReplicaUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -731,7 +937,7 @@ type ReplicaUsage struct {
 
 func (x *ReplicaUsage) Reset() {
 	*x = ReplicaUsage{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +949,7 @@ func (x *ReplicaUsage) String() string {
 func (*ReplicaUsage) ProtoMessage() {}
 
 func (x *ReplicaUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +962,7 @@ func (x *ReplicaUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaUsage.ProtoReflect.Descriptor instead.
 func (*ReplicaUsage) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplicaUsage) GetNodeId() uint32 {
@@ -803,7 +1009,7 @@ type DescribeBrokerUsageRequest struct {
 
 func (x *DescribeBrokerUsageRequest) Reset() {
 	*x = DescribeBrokerUsageRequest{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +1021,7 @@ func (x *DescribeBrokerUsageRequest) String() string {
 func (*DescribeBrokerUsageRequest) ProtoMessage() {}
 
 func (x *DescribeBrokerUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +1034,7 @@ func (x *DescribeBrokerUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeBrokerUsageRequest.ProtoReflect.Descriptor instead.
 func (*DescribeBrokerUsageRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{10}
 }
 
 // The disks and the traffic of the brokers.
@@ -842,7 +1048,7 @@ type DescribeBrokerUsageResponse struct {
 
 func (x *DescribeBrokerUsageResponse) Reset() {
 	*x = DescribeBrokerUsageResponse{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1060,7 @@ func (x *DescribeBrokerUsageResponse) String() string {
 func (*DescribeBrokerUsageResponse) ProtoMessage() {}
 
 func (x *DescribeBrokerUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1073,7 @@ func (x *DescribeBrokerUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeBrokerUsageResponse.ProtoReflect.Descriptor instead.
 func (*DescribeBrokerUsageResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DescribeBrokerUsageResponse) GetBrokers() []*BrokerUsage {
@@ -900,7 +1106,7 @@ type BrokerUsage struct {
 
 func (x *BrokerUsage) Reset() {
 	*x = BrokerUsage{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1118,7 @@ func (x *BrokerUsage) String() string {
 func (*BrokerUsage) ProtoMessage() {}
 
 func (x *BrokerUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1131,7 @@ func (x *BrokerUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerUsage.ProtoReflect.Descriptor instead.
 func (*BrokerUsage) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BrokerUsage) GetNodeId() uint32 {
@@ -990,7 +1196,7 @@ type TrafficSample struct {
 
 func (x *TrafficSample) Reset() {
 	*x = TrafficSample{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1208,7 @@ func (x *TrafficSample) String() string {
 func (*TrafficSample) ProtoMessage() {}
 
 func (x *TrafficSample) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1221,7 @@ func (x *TrafficSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficSample.ProtoReflect.Descriptor instead.
 func (*TrafficSample) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{12}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TrafficSample) GetTimestampMs() int64 {
@@ -1047,7 +1253,7 @@ type PreviewRetentionRequest struct {
 
 func (x *PreviewRetentionRequest) Reset() {
 	*x = PreviewRetentionRequest{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1265,7 @@ func (x *PreviewRetentionRequest) String() string {
 func (*PreviewRetentionRequest) ProtoMessage() {}
 
 func (x *PreviewRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1278,7 @@ func (x *PreviewRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRetentionRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{13}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PreviewRetentionRequest) GetTopic() string {
@@ -1111,7 +1317,7 @@ type PreviewRetentionResponse struct {
 
 func (x *PreviewRetentionResponse) Reset() {
 	*x = PreviewRetentionResponse{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1329,7 @@ func (x *PreviewRetentionResponse) String() string {
 func (*PreviewRetentionResponse) ProtoMessage() {}
 
 func (x *PreviewRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1342,7 @@ func (x *PreviewRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRetentionResponse.ProtoReflect.Descriptor instead.
 func (*PreviewRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{14}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PreviewRetentionResponse) GetTopics() []*TopicDeletion {
@@ -1167,9 +1373,9 @@ type TopicDeletion struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Number of offsets. A compacted topic has fewer records.
 	RecordCount uint64 `protobuf:"varint,2,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
-	// Bytes of one replica of each partition.
+	// Bytes of one replica of each partition, and of the archive. A record that is in both tiers counts once.
 	SizeBytes uint64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// Number of partitions that the figures lack, because no leader reported them.
+	// Number of partitions that the figures lack, because no leader reported them, for example while the archive is down.
 	MissingPartitionCount uint32 `protobuf:"varint,4,opt,name=missing_partition_count,json=missingPartitionCount,proto3" json:"missing_partition_count,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -1177,7 +1383,7 @@ type TopicDeletion struct {
 
 func (x *TopicDeletion) Reset() {
 	*x = TopicDeletion{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1395,7 @@ func (x *TopicDeletion) String() string {
 func (*TopicDeletion) ProtoMessage() {}
 
 func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1408,7 @@ func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicDeletion.ProtoReflect.Descriptor instead.
 func (*TopicDeletion) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{15}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TopicDeletion) GetTopic() string {
@@ -1248,7 +1454,7 @@ type PendingRetention struct {
 
 func (x *PendingRetention) Reset() {
 	*x = PendingRetention{}
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1466,7 @@ func (x *PendingRetention) String() string {
 func (*PendingRetention) ProtoMessage() {}
 
 func (x *PendingRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1479,7 @@ func (x *PendingRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRetention.ProtoReflect.Descriptor instead.
 func (*PendingRetention) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PendingRetention) GetSetting() string {
@@ -1329,10 +1535,12 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\x0fbytes_out_per_s\x18\x03 \x01(\x01R\fbytesOutPerS\"b\n" +
 	"\x19DescribeTopicUsageRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12-\n" +
-	"\x12include_partitions\x18\x02 \x01(\bR\x11includePartitions\"}\n" +
+	"\x12include_partitions\x18\x02 \x01(\bR\x11includePartitions\"\x9e\x01\n" +
 	"\x1aDescribeTopicUsageResponse\x121\n" +
 	"\x06topics\x18\x01 \x03(\v2\x19.millstream.v1.TopicUsageR\x06topics\x12,\n" +
-	"\x12missing_broker_ids\x18\x02 \x03(\rR\x10missingBrokerIds\"\xc3\x04\n" +
+	"\x12missing_broker_ids\x18\x02 \x03(\rR\x10missingBrokerIds\x12\x1f\n" +
+	"\varchive_url\x18\x03 \x01(\tR\n" +
+	"archiveUrl\"\xfa\x04\n" +
 	"\n" +
 	"TopicUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1352,14 +1560,31 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"partitions\x18\v \x03(\v2\x1d.millstream.v1.PartitionUsageR\n" +
 	"partitions\x12*\n" +
 	"\x11sealed_disk_bytes\x18\f \x01(\x04R\x0fsealedDiskBytes\x12.\n" +
-	"\x13sealed_record_bytes\x18\r \x01(\x04R\x11sealedRecordBytes\"\xea\x01\n" +
+	"\x13sealed_record_bytes\x18\r \x01(\x04R\x11sealedRecordBytes\x125\n" +
+	"\aarchive\x18\x0e \x01(\v2\x1b.millstream.v1.ArchiveUsageR\aarchive\"\xb6\x02\n" +
+	"\fArchiveUsage\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x01 \x01(\x04R\tsizeBytes\x12!\n" +
+	"\frecord_count\x18\x02 \x01(\x04R\vrecordCount\x12(\n" +
+	"\rbacklog_bytes\x18\x03 \x01(\x04H\x00R\fbacklogBytes\x88\x01\x01\x12\x1a\n" +
+	"\x06lag_ms\x18\x04 \x01(\x04H\x01R\x05lagMs\x88\x01\x01\x121\n" +
+	"\x05state\x18\x05 \x01(\x0e2\x1b.millstream.v1.ArchiveStateR\x05state\x12\x18\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x124\n" +
+	"\x16stores_deleted_records\x18\a \x01(\bR\x14storesDeletedRecordsB\x10\n" +
+	"\x0e_backlog_bytesB\t\n" +
+	"\a_lag_ms\"\xb5\x03\n" +
 	"\x0ePartitionUsage\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12-\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x04H\x00R\x0elogStartOffset\x88\x01\x01\x12*\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04H\x01R\rhighWatermark\x88\x01\x01\x127\n" +
-	"\breplicas\x18\x04 \x03(\v2\x1b.millstream.v1.ReplicaUsageR\breplicasB\x13\n" +
+	"\breplicas\x18\x04 \x03(\v2\x1b.millstream.v1.ReplicaUsageR\breplicas\x125\n" +
+	"\aarchive\x18\x05 \x01(\v2\x1b.millstream.v1.ArchiveUsageR\aarchive\x121\n" +
+	"\x12local_start_offset\x18\x06 \x01(\x04H\x02R\x10localStartOffset\x88\x01\x01\x121\n" +
+	"\x12archive_end_offset\x18\a \x01(\x04H\x03R\x10archiveEndOffset\x88\x01\x01B\x13\n" +
 	"\x11_log_start_offsetB\x11\n" +
-	"\x0f_high_watermark\"\x8d\x02\n" +
+	"\x0f_high_watermarkB\x15\n" +
+	"\x13_local_start_offsetB\x15\n" +
+	"\x13_archive_end_offset\"\x8d\x02\n" +
 	"\fReplicaUsage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\"\n" +
 	"\n" +
@@ -1413,7 +1638,13 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\x19HEALTH_STATUS_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10HEALTH_STATUS_OK\x10\x01\x12\x19\n" +
 	"\x15HEALTH_STATUS_WARNING\x10\x02\x12\x1a\n" +
-	"\x16HEALTH_STATUS_CRITICAL\x10\x032\xc4\x03\n" +
+	"\x16HEALTH_STATUS_CRITICAL\x10\x03*\x96\x01\n" +
+	"\fArchiveState\x12\x1d\n" +
+	"\x19ARCHIVE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14ARCHIVE_STATE_ACTIVE\x10\x01\x12\x18\n" +
+	"\x14ARCHIVE_STATE_PAUSED\x10\x02\x12\x18\n" +
+	"\x14ARCHIVE_STATE_BEHIND\x10\x03\x12\x19\n" +
+	"\x15ARCHIVE_STATE_STOPPED\x10\x042\xc4\x03\n" +
 	"\x11MonitoringService\x12b\n" +
 	"\x0eDescribeHealth\x12$.millstream.v1.DescribeHealthRequest\x1a%.millstream.v1.DescribeHealthResponse\"\x03\x90\x02\x01\x12n\n" +
 	"\x12DescribeTopicUsage\x12(.millstream.v1.DescribeTopicUsageRequest\x1a).millstream.v1.DescribeTopicUsageResponse\"\x03\x90\x02\x01\x12q\n" +
@@ -1433,57 +1664,62 @@ func file_millstream_v1_monitoring_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_monitoring_service_proto_rawDescData
 }
 
-var file_millstream_v1_monitoring_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_millstream_v1_monitoring_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_millstream_v1_monitoring_service_proto_goTypes = []any{
 	(HealthStatus)(0),                   // 0: millstream.v1.HealthStatus
-	(*DescribeHealthRequest)(nil),       // 1: millstream.v1.DescribeHealthRequest
-	(*DescribeHealthResponse)(nil),      // 2: millstream.v1.DescribeHealthResponse
-	(*HealthFinding)(nil),               // 3: millstream.v1.HealthFinding
-	(*Traffic)(nil),                     // 4: millstream.v1.Traffic
-	(*DescribeTopicUsageRequest)(nil),   // 5: millstream.v1.DescribeTopicUsageRequest
-	(*DescribeTopicUsageResponse)(nil),  // 6: millstream.v1.DescribeTopicUsageResponse
-	(*TopicUsage)(nil),                  // 7: millstream.v1.TopicUsage
-	(*PartitionUsage)(nil),              // 8: millstream.v1.PartitionUsage
-	(*ReplicaUsage)(nil),                // 9: millstream.v1.ReplicaUsage
-	(*DescribeBrokerUsageRequest)(nil),  // 10: millstream.v1.DescribeBrokerUsageRequest
-	(*DescribeBrokerUsageResponse)(nil), // 11: millstream.v1.DescribeBrokerUsageResponse
-	(*BrokerUsage)(nil),                 // 12: millstream.v1.BrokerUsage
-	(*TrafficSample)(nil),               // 13: millstream.v1.TrafficSample
-	(*PreviewRetentionRequest)(nil),     // 14: millstream.v1.PreviewRetentionRequest
-	(*PreviewRetentionResponse)(nil),    // 15: millstream.v1.PreviewRetentionResponse
-	(*TopicDeletion)(nil),               // 16: millstream.v1.TopicDeletion
-	(*PendingRetention)(nil),            // 17: millstream.v1.PendingRetention
-	nil,                                 // 18: millstream.v1.PreviewRetentionRequest.SetEntry
+	(ArchiveState)(0),                   // 1: millstream.v1.ArchiveState
+	(*DescribeHealthRequest)(nil),       // 2: millstream.v1.DescribeHealthRequest
+	(*DescribeHealthResponse)(nil),      // 3: millstream.v1.DescribeHealthResponse
+	(*HealthFinding)(nil),               // 4: millstream.v1.HealthFinding
+	(*Traffic)(nil),                     // 5: millstream.v1.Traffic
+	(*DescribeTopicUsageRequest)(nil),   // 6: millstream.v1.DescribeTopicUsageRequest
+	(*DescribeTopicUsageResponse)(nil),  // 7: millstream.v1.DescribeTopicUsageResponse
+	(*TopicUsage)(nil),                  // 8: millstream.v1.TopicUsage
+	(*ArchiveUsage)(nil),                // 9: millstream.v1.ArchiveUsage
+	(*PartitionUsage)(nil),              // 10: millstream.v1.PartitionUsage
+	(*ReplicaUsage)(nil),                // 11: millstream.v1.ReplicaUsage
+	(*DescribeBrokerUsageRequest)(nil),  // 12: millstream.v1.DescribeBrokerUsageRequest
+	(*DescribeBrokerUsageResponse)(nil), // 13: millstream.v1.DescribeBrokerUsageResponse
+	(*BrokerUsage)(nil),                 // 14: millstream.v1.BrokerUsage
+	(*TrafficSample)(nil),               // 15: millstream.v1.TrafficSample
+	(*PreviewRetentionRequest)(nil),     // 16: millstream.v1.PreviewRetentionRequest
+	(*PreviewRetentionResponse)(nil),    // 17: millstream.v1.PreviewRetentionResponse
+	(*TopicDeletion)(nil),               // 18: millstream.v1.TopicDeletion
+	(*PendingRetention)(nil),            // 19: millstream.v1.PendingRetention
+	nil,                                 // 20: millstream.v1.PreviewRetentionRequest.SetEntry
 }
 var file_millstream_v1_monitoring_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.DescribeHealthResponse.status:type_name -> millstream.v1.HealthStatus
-	3,  // 1: millstream.v1.DescribeHealthResponse.findings:type_name -> millstream.v1.HealthFinding
+	4,  // 1: millstream.v1.DescribeHealthResponse.findings:type_name -> millstream.v1.HealthFinding
 	0,  // 2: millstream.v1.HealthFinding.status:type_name -> millstream.v1.HealthStatus
-	7,  // 3: millstream.v1.DescribeTopicUsageResponse.topics:type_name -> millstream.v1.TopicUsage
-	4,  // 4: millstream.v1.TopicUsage.traffic:type_name -> millstream.v1.Traffic
-	8,  // 5: millstream.v1.TopicUsage.partitions:type_name -> millstream.v1.PartitionUsage
-	9,  // 6: millstream.v1.PartitionUsage.replicas:type_name -> millstream.v1.ReplicaUsage
-	12, // 7: millstream.v1.DescribeBrokerUsageResponse.brokers:type_name -> millstream.v1.BrokerUsage
-	4,  // 8: millstream.v1.BrokerUsage.traffic:type_name -> millstream.v1.Traffic
-	13, // 9: millstream.v1.BrokerUsage.history:type_name -> millstream.v1.TrafficSample
-	4,  // 10: millstream.v1.TrafficSample.traffic:type_name -> millstream.v1.Traffic
-	18, // 11: millstream.v1.PreviewRetentionRequest.set:type_name -> millstream.v1.PreviewRetentionRequest.SetEntry
-	16, // 12: millstream.v1.PreviewRetentionResponse.topics:type_name -> millstream.v1.TopicDeletion
-	17, // 13: millstream.v1.PreviewRetentionResponse.pending:type_name -> millstream.v1.PendingRetention
-	1,  // 14: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
-	5,  // 15: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
-	10, // 16: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
-	14, // 17: millstream.v1.MonitoringService.PreviewRetention:input_type -> millstream.v1.PreviewRetentionRequest
-	2,  // 18: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
-	6,  // 19: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
-	11, // 20: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
-	15, // 21: millstream.v1.MonitoringService.PreviewRetention:output_type -> millstream.v1.PreviewRetentionResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	8,  // 3: millstream.v1.DescribeTopicUsageResponse.topics:type_name -> millstream.v1.TopicUsage
+	5,  // 4: millstream.v1.TopicUsage.traffic:type_name -> millstream.v1.Traffic
+	10, // 5: millstream.v1.TopicUsage.partitions:type_name -> millstream.v1.PartitionUsage
+	9,  // 6: millstream.v1.TopicUsage.archive:type_name -> millstream.v1.ArchiveUsage
+	1,  // 7: millstream.v1.ArchiveUsage.state:type_name -> millstream.v1.ArchiveState
+	11, // 8: millstream.v1.PartitionUsage.replicas:type_name -> millstream.v1.ReplicaUsage
+	9,  // 9: millstream.v1.PartitionUsage.archive:type_name -> millstream.v1.ArchiveUsage
+	14, // 10: millstream.v1.DescribeBrokerUsageResponse.brokers:type_name -> millstream.v1.BrokerUsage
+	5,  // 11: millstream.v1.BrokerUsage.traffic:type_name -> millstream.v1.Traffic
+	15, // 12: millstream.v1.BrokerUsage.history:type_name -> millstream.v1.TrafficSample
+	5,  // 13: millstream.v1.TrafficSample.traffic:type_name -> millstream.v1.Traffic
+	20, // 14: millstream.v1.PreviewRetentionRequest.set:type_name -> millstream.v1.PreviewRetentionRequest.SetEntry
+	18, // 15: millstream.v1.PreviewRetentionResponse.topics:type_name -> millstream.v1.TopicDeletion
+	19, // 16: millstream.v1.PreviewRetentionResponse.pending:type_name -> millstream.v1.PendingRetention
+	2,  // 17: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
+	6,  // 18: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
+	12, // 19: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
+	16, // 20: millstream.v1.MonitoringService.PreviewRetention:input_type -> millstream.v1.PreviewRetentionRequest
+	3,  // 21: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
+	7,  // 22: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
+	13, // 23: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
+	17, // 24: millstream.v1.MonitoringService.PreviewRetention:output_type -> millstream.v1.PreviewRetentionResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_monitoring_service_proto_init() }
@@ -1494,13 +1730,14 @@ func file_millstream_v1_monitoring_service_proto_init() {
 	file_millstream_v1_monitoring_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[8].OneofWrappers = []any{}
+	file_millstream_v1_monitoring_service_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_monitoring_service_proto_rawDesc), len(file_millstream_v1_monitoring_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   18,
+			NumEnums:      2,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -407,6 +407,14 @@ class AsyncAdmin:
         """
         return await _offsets.delete_records(self._operation(), before)
 
+    async def resume_archiving(self, partition: TopicPartition) -> str:
+        """Resume uploads that stopped because the archive contradicts the partition's log.
+
+        The contradicting segments leave the topic, but their objects are kept. The result describes
+        the change, and is empty if the uploads had not stopped.
+        """
+        return await _topics.resume_archiving(self._operation(), *partition)
+
     async def list_offsets(
         self,
         positions: Mapping[TopicPartition, OffsetSpec],

@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream._admin.groups import STATE_NAMES
 from millstream._admin.monitoring_types import (
+    ArchiveUsage,
     BrokerUsage,
     ClusterHealth,
     GroupLag,
@@ -27,6 +28,12 @@ _STATUS_NAMES = {
     pb.HEALTH_STATUS_OK: "OK",
     pb.HEALTH_STATUS_WARNING: "WARNING",
     pb.HEALTH_STATUS_CRITICAL: "CRITICAL",
+}
+_ARCHIVE_STATE_NAMES = {
+    pb.ARCHIVE_STATE_ACTIVE: "ACTIVE",
+    pb.ARCHIVE_STATE_PAUSED: "PAUSED",
+    pb.ARCHIVE_STATE_BEHIND: "BEHIND",
+    pb.ARCHIVE_STATE_STOPPED: "STOPPED",
 }
 
 
@@ -60,7 +67,11 @@ async def describe_topic_usage(
     """Return the size and the traffic of the given topics, or of all topics."""
     request = pb.DescribeTopicUsageRequest(topics=topics, include_partitions=include_partitions)
     response = await operation.call(methods.DESCRIBE_TOPIC_USAGE, request)
-    return TopicUsageReport(tuple(map(_topic, response.topics)), tuple(response.missing_broker_ids))
+    return TopicUsageReport(
+        tuple(map(_topic, response.topics)),
+        tuple(response.missing_broker_ids),
+        response.archive_url,
+    )
 
 
 async def describe_broker_usage(operation: Operation) -> list[BrokerUsage]:
@@ -111,6 +122,7 @@ def _topic(topic: pb.TopicUsage) -> TopicUsage:
         tuple(map(_partition, topic.partitions)),
         topic.sealed_disk_bytes,
         topic.sealed_record_bytes,
+        _archive(topic),
     )
 
 
@@ -129,6 +141,24 @@ def _partition(partition: pb.PartitionUsage) -> PartitionUsage:
             )
             for replica in partition.replicas
         ),
+        _archive(partition),
+        _optional(partition, "local_start_offset"),
+        _optional(partition, "archive_end_offset"),
+    )
+
+
+def _archive(usage: pb.TopicUsage | pb.PartitionUsage) -> ArchiveUsage | None:
+    if not usage.HasField("archive"):
+        return None
+    archive = usage.archive
+    return ArchiveUsage(
+        archive.size_bytes,
+        archive.record_count,
+        _optional(archive, "backlog_bytes"),
+        _optional(archive, "lag_ms"),
+        _ARCHIVE_STATE_NAMES.get(archive.state, "UNKNOWN"),
+        archive.problem,
+        archive.stores_deleted_records,
     )
 
 

@@ -58,13 +58,38 @@ class ReplicaUsage:
 
 
 @dataclass(frozen=True, slots=True)
+class ArchiveUsage:
+    """The archived part of a topic or partition.
+
+    ``backlog_bytes`` are not archived yet, and ``lag_ms`` is the age of their oldest record. Both
+    are None if a leader has not responded. ``state`` is "ACTIVE", "PAUSED", "BEHIND", "STOPPED" or
+    "UNKNOWN", and ``problem`` says why uploads are behind or stopped.
+    """
+
+    size_bytes: int
+    record_count: int
+    backlog_bytes: int | None
+    lag_ms: int | None
+    state: str
+    problem: str
+    stores_deleted_records: bool
+
+
+@dataclass(frozen=True, slots=True)
 class PartitionUsage:
-    """The logs of a partition. The offsets are None if no leader has responded."""
+    """The logs of a partition. The offsets are None if no leader has responded.
+
+    Only a tiered topic has the last three values. The leader's disk has the records from
+    ``local_start_offset`` on, and the archive has those below ``archive_end_offset``.
+    """
 
     partition: int
     log_start_offset: int | None
     high_watermark: int | None
     replicas: tuple[ReplicaUsage, ...]
+    archive: ArchiveUsage | None = None
+    local_start_offset: int | None = None
+    archive_end_offset: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +99,8 @@ class TopicUsage:
     ``size_bytes`` counts one replica of each partition, and ``disk_bytes`` counts all replicas.
     ``record_count`` is a number of offsets, so a compacted topic has fewer records.
     ``sealed_disk_bytes`` is the part of ``disk_bytes`` that sealed segments take, and
-    ``sealed_record_bytes`` is the uncompressed size of their records.
+    ``sealed_record_bytes`` is the uncompressed size of their records. None of these sizes includes
+    ``archive``, which is None unless the topic is tiered.
     """
 
     name: str
@@ -90,14 +116,17 @@ class TopicUsage:
     partitions: tuple[PartitionUsage, ...]
     sealed_disk_bytes: int = 0
     sealed_record_bytes: int = 0
+    archive: ArchiveUsage | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class TopicUsageReport:
-    """Topics, sorted by name. Their figures lack the replicas on ``missing_broker_ids``."""
+    """Topics, sorted by name. Their figures lack the replicas on ``missing_broker_ids``.
+    ``archive_url`` is the cluster's folder in the archive, which SQL engines read, or empty."""
 
     topics: tuple[TopicUsage, ...]
     missing_broker_ids: tuple[int, ...]
+    archive_url: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -99,6 +99,7 @@ class Admin:
 
     list_offsets = blocking(AsyncAdmin.list_offsets)
     delete_records = blocking(AsyncAdmin.delete_records)
+    resume_archiving = blocking(AsyncAdmin.resume_archiving)
 
     list_transactions = blocking(AsyncAdmin.list_transactions)
     describe_transaction = blocking(AsyncAdmin.describe_transaction)

@@ -11,6 +11,7 @@ from millstream._admin.types import (
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
 from millstream._errors import UnknownTopicError, UnsupportedError
+from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 
@@ -171,6 +172,12 @@ async def preview_retention(
 async def confirm_retention(operation: Operation, settings: Mapping[str, int]) -> None:
     """Apply the lower default retention of the nodes."""
     await operation.call(methods.CONFIRM_RETENTION, pb.ConfirmRetentionRequest(settings=settings))
+
+
+async def resume_archiving(operation: Operation, topic: str, partition: int) -> str:
+    """Resume the stopped uploads of a partition."""
+    request = broker_pb.ResumeArchivingRequest(topic=topic, partition=partition)
+    return (await operation.call(methods.RESUME_ARCHIVING, request)).outcome
 
 
 async def alter_configs(

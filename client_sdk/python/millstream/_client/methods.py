@@ -80,6 +80,9 @@ LIST_OFFSETS = Method(_broker("ListOffsets"), broker.ListOffsetsRequest, broker.
 DELETE_RECORDS = Method(
     _broker("DeleteRecords"), broker.DeleteRecordsRequest, broker.DeleteRecordsResponse
 )
+RESUME_ARCHIVING = Method(
+    _broker("ResumeArchiving"), broker.ResumeArchivingRequest, broker.ResumeArchivingResponse
+)
 DESCRIBE_LOG_DIRS = Method(
     _broker("DescribeLogDirs"), broker.DescribeLogDirsRequest, broker.DescribeLogDirsResponse
 )

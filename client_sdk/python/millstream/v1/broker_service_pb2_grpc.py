@@ -76,6 +76,11 @@ class BrokerServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsResponse.FromString,
                 _registered_method=True)
+        self.ResumeArchiving = channel.unary_unary(
+                '/millstream.v1.BrokerService/ResumeArchiving',
+                request_serializer=millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingResponse.FromString,
+                _registered_method=True)
         self.DescribeLogDirs = channel.unary_unary(
                 '/millstream.v1.BrokerService/DescribeLogDirs',
                 request_serializer=millstream_dot_v1_dot_broker__service__pb2.DescribeLogDirsRequest.SerializeToString,
@@ -162,6 +167,14 @@ class BrokerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ResumeArchiving(self, request, context):
+        """Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+        topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DescribeLogDirs(self, request, context):
         """Describes the log directory of the broker that receives the call.
         """
@@ -201,6 +214,11 @@ def add_BrokerServiceServicer_to_server(servicer, server):
                     servicer.DeleteRecords,
                     request_deserializer=millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsResponse.SerializeToString,
+            ),
+            'ResumeArchiving': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResumeArchiving,
+                    request_deserializer=millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingResponse.SerializeToString,
             ),
             'DescribeLogDirs': grpc.unary_unary_rpc_method_handler(
                     servicer.DescribeLogDirs,
@@ -382,6 +400,33 @@ class BrokerService(object):
             '/millstream.v1.BrokerService/DeleteRecords',
             millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsRequest.SerializeToString,
             millstream_dot_v1_dot_broker__service__pb2.DeleteRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResumeArchiving(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.BrokerService/ResumeArchiving',
+            millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingRequest.SerializeToString,
+            millstream_dot_v1_dot_broker__service__pb2.ResumeArchivingResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -84,6 +84,10 @@ class BrokerServiceStub:
     """Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
     forwards it to the leaders.
     """
+    ResumeArchiving: _grpc.UnaryUnaryMultiCallable[_broker_service_pb2.ResumeArchivingRequest, _broker_service_pb2.ResumeArchivingResponse]
+    """Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+    topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
+    """
     DescribeLogDirs: _grpc.UnaryUnaryMultiCallable[_broker_service_pb2.DescribeLogDirsRequest, _broker_service_pb2.DescribeLogDirsResponse]
     """Describes the log directory of the broker that receives the call."""
 
@@ -142,6 +146,10 @@ class BrokerServiceAsyncStub(BrokerServiceStub):
     DeleteRecords: _aio.UnaryUnaryMultiCallable[_broker_service_pb2.DeleteRecordsRequest, _broker_service_pb2.DeleteRecordsResponse]  # type: ignore[assignment]
     """Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
     forwards it to the leaders.
+    """
+    ResumeArchiving: _aio.UnaryUnaryMultiCallable[_broker_service_pb2.ResumeArchivingRequest, _broker_service_pb2.ResumeArchivingResponse]  # type: ignore[assignment]
+    """Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+    topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
     """
     DescribeLogDirs: _aio.UnaryUnaryMultiCallable[_broker_service_pb2.DescribeLogDirsRequest, _broker_service_pb2.DescribeLogDirsResponse]  # type: ignore[assignment]
     """Describes the log directory of the broker that receives the call."""
@@ -234,6 +242,16 @@ class BrokerServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_broker_service_pb2.DeleteRecordsResponse, _abc.Awaitable[_broker_service_pb2.DeleteRecordsResponse]]:
         """Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
         forwards it to the leaders.
+        """
+
+    @_abc_1.abstractmethod
+    def ResumeArchiving(
+        self,
+        request: _broker_service_pb2.ResumeArchivingRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_broker_service_pb2.ResumeArchivingResponse, _abc.Awaitable[_broker_service_pb2.ResumeArchivingResponse]]:
+        """Resumes the uploads of a partition that stopped because the archive contradicts its log. The contradicting segments leave the
+        topic, but their objects are kept. Any broker accepts the call and forwards it to the leader.
         """
 
     @_abc_1.abstractmethod

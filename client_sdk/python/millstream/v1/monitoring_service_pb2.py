@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&millstream/v1/monitoring_service.proto\x12\rmillstream.v1\"\x17\n\x15\x44\x65scribeHealthRequest\"\xa1\x03\n\x16\x44\x65scribeHealthResponse\x12+\n\x06status\x18\x01 \x01(\x0e\x32\x1b.millstream.v1.HealthStatus\x12.\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x1c.millstream.v1.HealthFinding\x12\x13\n\x0btopic_count\x18\x03 \x01(\r\x12\x17\n\x0fpartition_count\x18\x04 \x01(\r\x12\x19\n\x0c\x62roker_count\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x1e\n\x11\x63oordinator_count\x18\x06 \x01(\rH\x01\x88\x01\x01\x12\'\n\x1aleaderless_partition_count\x18\x07 \x01(\rH\x02\x88\x01\x01\x12-\n under_replicated_partition_count\x18\x08 \x01(\rH\x03\x88\x01\x01\x42\x0f\n\r_broker_countB\x14\n\x12_coordinator_countB\x1d\n\x1b_leaderless_partition_countB#\n!_under_replicated_partition_count\"|\n\rHealthFinding\x12+\n\x06status\x18\x01 \x01(\x0e\x32\x1b.millstream.v1.HealthStatus\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x10\n\x08node_ids\x18\x03 \x03(\r\x12\x10\n\x08\x61\x64visory\x18\x04 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x05 \x01(\t\"T\n\x07Traffic\x12\x18\n\x10records_in_per_s\x18\x01 \x01(\x01\x12\x16\n\x0e\x62ytes_in_per_s\x18\x02 \x01(\x01\x12\x17\n\x0f\x62ytes_out_per_s\x18\x03 \x01(\x01\"G\n\x19\x44\x65scribeTopicUsageRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\x1a\n\x12include_partitions\x18\x02 \x01(\x08\"c\n\x1a\x44\x65scribeTopicUsageResponse\x12)\n\x06topics\x18\x01 \x03(\x0b\x32\x19.millstream.v1.TopicUsage\x12\x1a\n\x12missing_broker_ids\x18\x02 \x03(\r\"\xfe\x02\n\nTopicUsage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08internal\x18\x02 \x01(\x08\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12\x1a\n\x12replication_factor\x18\x04 \x01(\r\x12\x1f\n\x17offline_partition_count\x18\x05 \x01(\r\x12(\n under_replicated_partition_count\x18\x06 \x01(\r\x12\x12\n\nsize_bytes\x18\x07 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x08 \x01(\x04\x12\x14\n\x0crecord_count\x18\t \x01(\x04\x12\'\n\x07traffic\x18\n \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x31\n\npartitions\x18\x0b \x03(\x0b\x32\x1d.millstream.v1.PartitionUsage\x12\x19\n\x11sealed_disk_bytes\x18\x0c \x01(\x04\x12\x1b\n\x13sealed_record_bytes\x18\r \x01(\x04\"\xb6\x01\n\x0ePartitionUsage\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x1d\n\x10log_start_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x0ehigh_watermark\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12-\n\x08replicas\x18\x04 \x03(\x0b\x32\x1b.millstream.v1.ReplicaUsageB\x13\n\x11_log_start_offsetB\x11\n\x0f_high_watermark\"\xd1\x01\n\x0cReplicaUsage\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x17\n\nsize_bytes\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x0blag_records\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12\x13\n\x06lag_ms\x18\x04 \x01(\x04H\x02\x88\x01\x01\x12#\n\x16stores_deleted_records\x18\x05 \x01(\x08H\x03\x88\x01\x01\x42\r\n\x0b_size_bytesB\x0e\n\x0c_lag_recordsB\t\n\x07_lag_msB\x19\n\x17_stores_deleted_records\"\x1c\n\x1a\x44\x65scribeBrokerUsageRequest\"J\n\x1b\x44\x65scribeBrokerUsageResponse\x12+\n\x07\x62rokers\x18\x01 \x03(\x0b\x32\x1a.millstream.v1.BrokerUsage\"\xcd\x01\n\x0b\x42rokerUsage\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\x12\x18\n\x10\x64isk_total_bytes\x18\x03 \x01(\x04\x12\x17\n\x0f\x64isk_free_bytes\x18\x04 \x01(\x04\x12\x11\n\tlog_bytes\x18\x05 \x01(\x04\x12\'\n\x07traffic\x18\x06 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12-\n\x07history\x18\x07 \x03(\x0b\x32\x1c.millstream.v1.TrafficSample\"N\n\rTrafficSample\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\"\xa1\x01\n\x17PreviewRetentionRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12<\n\x03set\x18\x02 \x03(\x0b\x32/.millstream.v1.PreviewRetentionRequest.SetEntry\x12\r\n\x05unset\x18\x03 \x03(\t\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x01\n\x18PreviewRetentionResponse\x12,\n\x06topics\x18\x01 \x03(\x0b\x32\x1c.millstream.v1.TopicDeletion\x12\x30\n\x07pending\x18\x02 \x03(\x0b\x32\x1f.millstream.v1.PendingRetention\x12\x1a\n\x12hidden_topic_count\x18\x03 \x01(\r\"i\n\rTopicDeletion\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x14\n\x0crecord_count\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x04 \x01(\r\"H\n\x10PendingRetention\x12\x0f\n\x07setting\x18\x01 \x01(\t\x12\x0f\n\x07\x61pplied\x18\x02 \x01(\x03\x12\x12\n\nconfigured\x18\x03 \x01(\x03*z\n\x0cHealthStatus\x12\x1d\n\x19HEALTH_STATUS_UNSPECIFIED\x10\x00\x12\x14\n\x10HEALTH_STATUS_OK\x10\x01\x12\x19\n\x15HEALTH_STATUS_WARNING\x10\x02\x12\x1a\n\x16HEALTH_STATUS_CRITICAL\x10\x03\x32\xc4\x03\n\x11MonitoringService\x12\x62\n\x0e\x44\x65scribeHealth\x12$.millstream.v1.DescribeHealthRequest\x1a%.millstream.v1.DescribeHealthResponse\"\x03\x90\x02\x01\x12n\n\x12\x44\x65scribeTopicUsage\x12(.millstream.v1.DescribeTopicUsageRequest\x1a).millstream.v1.DescribeTopicUsageResponse\"\x03\x90\x02\x01\x12q\n\x13\x44\x65scribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01\x12h\n\x10PreviewRetention\x12&.millstream.v1.PreviewRetentionRequest\x1a\'.millstream.v1.PreviewRetentionResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&millstream/v1/monitoring_service.proto\x12\rmillstream.v1\"\x17\n\x15\x44\x65scribeHealthRequest\"\xa1\x03\n\x16\x44\x65scribeHealthResponse\x12+\n\x06status\x18\x01 \x01(\x0e\x32\x1b.millstream.v1.HealthStatus\x12.\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x1c.millstream.v1.HealthFinding\x12\x13\n\x0btopic_count\x18\x03 \x01(\r\x12\x17\n\x0fpartition_count\x18\x04 \x01(\r\x12\x19\n\x0c\x62roker_count\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x1e\n\x11\x63oordinator_count\x18\x06 \x01(\rH\x01\x88\x01\x01\x12\'\n\x1aleaderless_partition_count\x18\x07 \x01(\rH\x02\x88\x01\x01\x12-\n under_replicated_partition_count\x18\x08 \x01(\rH\x03\x88\x01\x01\x42\x0f\n\r_broker_countB\x14\n\x12_coordinator_countB\x1d\n\x1b_leaderless_partition_countB#\n!_under_replicated_partition_count\"|\n\rHealthFinding\x12+\n\x06status\x18\x01 \x01(\x0e\x32\x1b.millstream.v1.HealthStatus\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x10\n\x08node_ids\x18\x03 \x03(\r\x12\x10\n\x08\x61\x64visory\x18\x04 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x05 \x01(\t\"T\n\x07Traffic\x12\x18\n\x10records_in_per_s\x18\x01 \x01(\x01\x12\x16\n\x0e\x62ytes_in_per_s\x18\x02 \x01(\x01\x12\x17\n\x0f\x62ytes_out_per_s\x18\x03 \x01(\x01\"G\n\x19\x44\x65scribeTopicUsageRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\x1a\n\x12include_partitions\x18\x02 \x01(\x08\"x\n\x1a\x44\x65scribeTopicUsageResponse\x12)\n\x06topics\x18\x01 \x03(\x0b\x32\x19.millstream.v1.TopicUsage\x12\x1a\n\x12missing_broker_ids\x18\x02 \x03(\r\x12\x13\n\x0b\x61rchive_url\x18\x03 \x01(\t\"\xac\x03\n\nTopicUsage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08internal\x18\x02 \x01(\x08\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12\x1a\n\x12replication_factor\x18\x04 \x01(\r\x12\x1f\n\x17offline_partition_count\x18\x05 \x01(\r\x12(\n under_replicated_partition_count\x18\x06 \x01(\r\x12\x12\n\nsize_bytes\x18\x07 \x01(\x04\x12\x12\n\ndisk_bytes\x18\x08 \x01(\x04\x12\x14\n\x0crecord_count\x18\t \x01(\x04\x12\'\n\x07traffic\x18\n \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x31\n\npartitions\x18\x0b \x03(\x0b\x32\x1d.millstream.v1.PartitionUsage\x12\x19\n\x11sealed_disk_bytes\x18\x0c \x01(\x04\x12\x1b\n\x13sealed_record_bytes\x18\r \x01(\x04\x12,\n\x07\x61rchive\x18\x0e \x01(\x0b\x32\x1b.millstream.v1.ArchiveUsage\"\xe3\x01\n\x0c\x41rchiveUsage\x12\x12\n\nsize_bytes\x18\x01 \x01(\x04\x12\x14\n\x0crecord_count\x18\x02 \x01(\x04\x12\x1a\n\rbacklog_bytes\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x06lag_ms\x18\x04 \x01(\x04H\x01\x88\x01\x01\x12*\n\x05state\x18\x05 \x01(\x0e\x32\x1b.millstream.v1.ArchiveState\x12\x0f\n\x07problem\x18\x06 \x01(\t\x12\x1e\n\x16stores_deleted_records\x18\x07 \x01(\x08\x42\x10\n\x0e_backlog_bytesB\t\n\x07_lag_ms\"\xd4\x02\n\x0ePartitionUsage\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x1d\n\x10log_start_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x0ehigh_watermark\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12-\n\x08replicas\x18\x04 \x03(\x0b\x32\x1b.millstream.v1.ReplicaUsage\x12,\n\x07\x61rchive\x18\x05 \x01(\x0b\x32\x1b.millstream.v1.ArchiveUsage\x12\x1f\n\x12local_start_offset\x18\x06 \x01(\x04H\x02\x88\x01\x01\x12\x1f\n\x12\x61rchive_end_offset\x18\x07 \x01(\x04H\x03\x88\x01\x01\x42\x13\n\x11_log_start_offsetB\x11\n\x0f_high_watermarkB\x15\n\x13_local_start_offsetB\x15\n\x13_archive_end_offset\"\xd1\x01\n\x0cReplicaUsage\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x17\n\nsize_bytes\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x0blag_records\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12\x13\n\x06lag_ms\x18\x04 \x01(\x04H\x02\x88\x01\x01\x12#\n\x16stores_deleted_records\x18\x05 \x01(\x08H\x03\x88\x01\x01\x42\r\n\x0b_size_bytesB\x0e\n\x0c_lag_recordsB\t\n\x07_lag_msB\x19\n\x17_stores_deleted_records\"\x1c\n\x1a\x44\x65scribeBrokerUsageRequest\"J\n\x1b\x44\x65scribeBrokerUsageResponse\x12+\n\x07\x62rokers\x18\x01 \x03(\x0b\x32\x1a.millstream.v1.BrokerUsage\"\xcd\x01\n\x0b\x42rokerUsage\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x0f\n\x07\x66\x61ilure\x18\x02 \x01(\t\x12\x18\n\x10\x64isk_total_bytes\x18\x03 \x01(\x04\x12\x17\n\x0f\x64isk_free_bytes\x18\x04 \x01(\x04\x12\x11\n\tlog_bytes\x18\x05 \x01(\x04\x12\'\n\x07traffic\x18\x06 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12-\n\x07history\x18\x07 \x03(\x0b\x32\x1c.millstream.v1.TrafficSample\"N\n\rTrafficSample\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\"\xa1\x01\n\x17PreviewRetentionRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12<\n\x03set\x18\x02 \x03(\x0b\x32/.millstream.v1.PreviewRetentionRequest.SetEntry\x12\r\n\x05unset\x18\x03 \x03(\t\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x96\x01\n\x18PreviewRetentionResponse\x12,\n\x06topics\x18\x01 \x03(\x0b\x32\x1c.millstream.v1.TopicDeletion\x12\x30\n\x07pending\x18\x02 \x03(\x0b\x32\x1f.millstream.v1.PendingRetention\x12\x1a\n\x12hidden_topic_count\x18\x03 \x01(\r\"i\n\rTopicDeletion\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x14\n\x0crecord_count\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x1f\n\x17missing_partition_count\x18\x04 \x01(\r\"H\n\x10PendingRetention\x12\x0f\n\x07setting\x18\x01 \x01(\t\x12\x0f\n\x07\x61pplied\x18\x02 \x01(\x03\x12\x12\n\nconfigured\x18\x03 \x01(\x03*z\n\x0cHealthStatus\x12\x1d\n\x19HEALTH_STATUS_UNSPECIFIED\x10\x00\x12\x14\n\x10HEALTH_STATUS_OK\x10\x01\x12\x19\n\x15HEALTH_STATUS_WARNING\x10\x02\x12\x1a\n\x16HEALTH_STATUS_CRITICAL\x10\x03*\x96\x01\n\x0c\x41rchiveState\x12\x1d\n\x19\x41RCHIVE_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41RCHIVE_STATE_ACTIVE\x10\x01\x12\x18\n\x14\x41RCHIVE_STATE_PAUSED\x10\x02\x12\x18\n\x14\x41RCHIVE_STATE_BEHIND\x10\x03\x12\x19\n\x15\x41RCHIVE_STATE_STOPPED\x10\x04\x32\xc4\x03\n\x11MonitoringService\x12\x62\n\x0e\x44\x65scribeHealth\x12$.millstream.v1.DescribeHealthRequest\x1a%.millstream.v1.DescribeHealthResponse\"\x03\x90\x02\x01\x12n\n\x12\x44\x65scribeTopicUsage\x12(.millstream.v1.DescribeTopicUsageRequest\x1a).millstream.v1.DescribeTopicUsageResponse\"\x03\x90\x02\x01\x12q\n\x13\x44\x65scribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01\x12h\n\x10PreviewRetention\x12&.millstream.v1.PreviewRetentionRequest\x1a\'.millstream.v1.PreviewRetentionResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,8 +42,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_MONITORINGSERVICE'].methods_by_name['DescribeBrokerUsage']._serialized_options = b'\220\002\001'
   _globals['_MONITORINGSERVICE'].methods_by_name['PreviewRetention']._loaded_options = None
   _globals['_MONITORINGSERVICE'].methods_by_name['PreviewRetention']._serialized_options = b'\220\002\001'
-  _globals['_HEALTHSTATUS']._serialized_start=2562
-  _globals['_HEALTHSTATUS']._serialized_end=2684
+  _globals['_HEALTHSTATUS']._serialized_start=3017
+  _globals['_HEALTHSTATUS']._serialized_end=3139
+  _globals['_ARCHIVESTATE']._serialized_start=3142
+  _globals['_ARCHIVESTATE']._serialized_end=3292
   _globals['_DESCRIBEHEALTHREQUEST']._serialized_start=57
   _globals['_DESCRIBEHEALTHREQUEST']._serialized_end=80
   _globals['_DESCRIBEHEALTHRESPONSE']._serialized_start=83
@@ -55,31 +57,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DESCRIBETOPICUSAGEREQUEST']._serialized_start=714
   _globals['_DESCRIBETOPICUSAGEREQUEST']._serialized_end=785
   _globals['_DESCRIBETOPICUSAGERESPONSE']._serialized_start=787
-  _globals['_DESCRIBETOPICUSAGERESPONSE']._serialized_end=886
-  _globals['_TOPICUSAGE']._serialized_start=889
-  _globals['_TOPICUSAGE']._serialized_end=1271
-  _globals['_PARTITIONUSAGE']._serialized_start=1274
-  _globals['_PARTITIONUSAGE']._serialized_end=1456
-  _globals['_REPLICAUSAGE']._serialized_start=1459
-  _globals['_REPLICAUSAGE']._serialized_end=1668
-  _globals['_DESCRIBEBROKERUSAGEREQUEST']._serialized_start=1670
-  _globals['_DESCRIBEBROKERUSAGEREQUEST']._serialized_end=1698
-  _globals['_DESCRIBEBROKERUSAGERESPONSE']._serialized_start=1700
-  _globals['_DESCRIBEBROKERUSAGERESPONSE']._serialized_end=1774
-  _globals['_BROKERUSAGE']._serialized_start=1777
-  _globals['_BROKERUSAGE']._serialized_end=1982
-  _globals['_TRAFFICSAMPLE']._serialized_start=1984
-  _globals['_TRAFFICSAMPLE']._serialized_end=2062
-  _globals['_PREVIEWRETENTIONREQUEST']._serialized_start=2065
-  _globals['_PREVIEWRETENTIONREQUEST']._serialized_end=2226
-  _globals['_PREVIEWRETENTIONREQUEST_SETENTRY']._serialized_start=2184
-  _globals['_PREVIEWRETENTIONREQUEST_SETENTRY']._serialized_end=2226
-  _globals['_PREVIEWRETENTIONRESPONSE']._serialized_start=2229
-  _globals['_PREVIEWRETENTIONRESPONSE']._serialized_end=2379
-  _globals['_TOPICDELETION']._serialized_start=2381
-  _globals['_TOPICDELETION']._serialized_end=2486
-  _globals['_PENDINGRETENTION']._serialized_start=2488
-  _globals['_PENDINGRETENTION']._serialized_end=2560
-  _globals['_MONITORINGSERVICE']._serialized_start=2687
-  _globals['_MONITORINGSERVICE']._serialized_end=3139
+  _globals['_DESCRIBETOPICUSAGERESPONSE']._serialized_end=907
+  _globals['_TOPICUSAGE']._serialized_start=910
+  _globals['_TOPICUSAGE']._serialized_end=1338
+  _globals['_ARCHIVEUSAGE']._serialized_start=1341
+  _globals['_ARCHIVEUSAGE']._serialized_end=1568
+  _globals['_PARTITIONUSAGE']._serialized_start=1571
+  _globals['_PARTITIONUSAGE']._serialized_end=1911
+  _globals['_REPLICAUSAGE']._serialized_start=1914
+  _globals['_REPLICAUSAGE']._serialized_end=2123
+  _globals['_DESCRIBEBROKERUSAGEREQUEST']._serialized_start=2125
+  _globals['_DESCRIBEBROKERUSAGEREQUEST']._serialized_end=2153
+  _globals['_DESCRIBEBROKERUSAGERESPONSE']._serialized_start=2155
+  _globals['_DESCRIBEBROKERUSAGERESPONSE']._serialized_end=2229
+  _globals['_BROKERUSAGE']._serialized_start=2232
+  _globals['_BROKERUSAGE']._serialized_end=2437
+  _globals['_TRAFFICSAMPLE']._serialized_start=2439
+  _globals['_TRAFFICSAMPLE']._serialized_end=2517
+  _globals['_PREVIEWRETENTIONREQUEST']._serialized_start=2520
+  _globals['_PREVIEWRETENTIONREQUEST']._serialized_end=2681
+  _globals['_PREVIEWRETENTIONREQUEST_SETENTRY']._serialized_start=2639
+  _globals['_PREVIEWRETENTIONREQUEST_SETENTRY']._serialized_end=2681
+  _globals['_PREVIEWRETENTIONRESPONSE']._serialized_start=2684
+  _globals['_PREVIEWRETENTIONRESPONSE']._serialized_end=2834
+  _globals['_TOPICDELETION']._serialized_start=2836
+  _globals['_TOPICDELETION']._serialized_end=2941
+  _globals['_PENDINGRETENTION']._serialized_start=2943
+  _globals['_PENDINGRETENTION']._serialized_end=3015
+  _globals['_MONITORINGSERVICE']._serialized_start=3295
+  _globals['_MONITORINGSERVICE']._serialized_end=3747
 # @@protoc_insertion_point(module_scope)

@@ -47,6 +47,38 @@ HEALTH_STATUS_CRITICAL: HealthStatus.ValueType  # 3
 """Some clients cannot write or read."""
 Global___HealthStatus: _TypeAlias = HealthStatus  # noqa: Y015
 
+class _ArchiveState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ArchiveStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ArchiveState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ARCHIVE_STATE_UNSPECIFIED: _ArchiveState.ValueType  # 0
+    """Unknown, because no leader responded."""
+    ARCHIVE_STATE_ACTIVE: _ArchiveState.ValueType  # 1
+    """Records are uploaded on time."""
+    ARCHIVE_STATE_PAUSED: _ArchiveState.ValueType  # 2
+    """The topic's settings pause the uploads."""
+    ARCHIVE_STATE_BEHIND: _ArchiveState.ValueType  # 3
+    """Uploads fail or are overdue. The leader keeps retrying."""
+    ARCHIVE_STATE_STOPPED: _ArchiveState.ValueType  # 4
+    """The archive contradicts the log, so uploads wait for an operator."""
+
+class ArchiveState(_ArchiveState, metaclass=_ArchiveStateEnumTypeWrapper):
+    """The state of the uploads to the archive."""
+
+ARCHIVE_STATE_UNSPECIFIED: ArchiveState.ValueType  # 0
+"""Unknown, because no leader responded."""
+ARCHIVE_STATE_ACTIVE: ArchiveState.ValueType  # 1
+"""Records are uploaded on time."""
+ARCHIVE_STATE_PAUSED: ArchiveState.ValueType  # 2
+"""The topic's settings pause the uploads."""
+ARCHIVE_STATE_BEHIND: ArchiveState.ValueType  # 3
+"""Uploads fail or are overdue. The leader keeps retrying."""
+ARCHIVE_STATE_STOPPED: ArchiveState.ValueType  # 4
+"""The archive contradicts the log, so uploads wait for an operator."""
+Global___ArchiveState: _TypeAlias = ArchiveState  # noqa: Y015
+
 @_typing.final
 class DescribeHealthRequest(_message.Message):
     """Requests the health of the cluster."""
@@ -239,6 +271,9 @@ class DescribeTopicUsageResponse(_message.Message):
 
     TOPICS_FIELD_NUMBER: _builtins.int
     MISSING_BROKER_IDS_FIELD_NUMBER: _builtins.int
+    ARCHIVE_URL_FIELD_NUMBER: _builtins.int
+    archive_url: _builtins.str
+    """URL of the cluster's folder in the archive, which SQL engines read. Empty: no broker reported an archive."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicUsage]:
         """The topics, sorted by name."""
@@ -254,10 +289,11 @@ class DescribeTopicUsageResponse(_message.Message):
         *,
         topics: _abc.Iterable[Global___TopicUsage] | None = ...,
         missing_broker_ids: _abc.Iterable[_builtins.int] | None = ...,
+        archive_url: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing_broker_ids", b"missing_broker_ids", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_url", b"archive_url", "missing_broker_ids", b"missing_broker_ids", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -282,6 +318,7 @@ class TopicUsage(_message.Message):
     PARTITIONS_FIELD_NUMBER: _builtins.int
     SEALED_DISK_BYTES_FIELD_NUMBER: _builtins.int
     SEALED_RECORD_BYTES_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     internal: _builtins.bool
@@ -295,7 +332,7 @@ class TopicUsage(_message.Message):
     under_replicated_partition_count: _builtins.int
     """Number of partitions that have a leader, and a replica that is not in the ISR."""
     size_bytes: _builtins.int
-    """Bytes of one replica of each partition: the leader, or else the largest replica."""
+    """Bytes on the disk of one replica of each partition: the leader, or else the largest replica."""
     disk_bytes: _builtins.int
     """Bytes of all replicas."""
     record_count: _builtins.int
@@ -311,6 +348,10 @@ class TopicUsage(_message.Message):
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionUsage]:
         """The partitions, by number. Set only with `include_partitions`."""
+
+    @_builtins.property
+    def archive(self) -> Global___ArchiveUsage:
+        """The sums of the partitions, with their highest lag and their worst state. Unset: the topic is not tiered."""
 
     def __init__(
         self,
@@ -328,14 +369,68 @@ class TopicUsage(_message.Message):
         partitions: _abc.Iterable[Global___PartitionUsage] | None = ...,
         sealed_disk_bytes: _builtins.int = ...,
         sealed_record_bytes: _builtins.int = ...,
+        archive: Global___ArchiveUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["traffic", b"traffic"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_bytes", b"disk_bytes", "internal", b"internal", "name", b"name", "offline_partition_count", b"offline_partition_count", "partition_count", b"partition_count", "partitions", b"partitions", "record_count", b"record_count", "replication_factor", b"replication_factor", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "traffic", b"traffic", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "disk_bytes", b"disk_bytes", "internal", b"internal", "name", b"name", "offline_partition_count", b"offline_partition_count", "partition_count", b"partition_count", "partitions", b"partitions", "record_count", b"record_count", "replication_factor", b"replication_factor", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "traffic", b"traffic", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TopicUsage: _TypeAlias = TopicUsage  # noqa: Y015
+
+@_typing.final
+class ArchiveUsage(_message.Message):
+    """The archived part of a topic or partition. Its newest records are usually also on the brokers' disks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    RECORD_COUNT_FIELD_NUMBER: _builtins.int
+    BACKLOG_BYTES_FIELD_NUMBER: _builtins.int
+    LAG_MS_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    STORES_DELETED_RECORDS_FIELD_NUMBER: _builtins.int
+    size_bytes: _builtins.int
+    """Bytes of the archived segments with their indexes, without the objects that await deletion."""
+    record_count: _builtins.int
+    """Number of offsets in those segments."""
+    backlog_bytes: _builtins.int
+    """Bytes in the leader's log that are not archived yet. Unset: a leader did not respond."""
+    lag_ms: _builtins.int
+    """The upload lag: milliseconds since the oldest of those records was appended, or 0. Unset in the same case."""
+    state: Global___ArchiveState.ValueType
+    """The state of the uploads."""
+    problem: _builtins.str
+    """A clause for people that says why uploads are behind or stopped."""
+    stores_deleted_records: _builtins.bool
+    """True if the archive may still contain records below the log start offset."""
+    def __init__(
+        self,
+        *,
+        size_bytes: _builtins.int = ...,
+        record_count: _builtins.int = ...,
+        backlog_bytes: _builtins.int | None = ...,
+        lag_ms: _builtins.int | None = ...,
+        state: Global___ArchiveState.ValueType = ...,
+        problem: _builtins.str = ...,
+        stores_deleted_records: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backlog_bytes", b"_backlog_bytes", "_lag_ms", b"_lag_ms", "backlog_bytes", b"backlog_bytes", "lag_ms", b"lag_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backlog_bytes", b"_backlog_bytes", "_lag_ms", b"_lag_ms", "backlog_bytes", b"backlog_bytes", "lag_ms", b"lag_ms", "problem", b"problem", "record_count", b"record_count", "size_bytes", b"size_bytes", "state", b"state", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__backlog_bytes: _TypeAlias = _typing.Literal["backlog_bytes"]  # noqa: Y015
+    _WhichOneofArgType__backlog_bytes: _TypeAlias = _typing.Literal["_backlog_bytes", b"_backlog_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__lag_ms: _TypeAlias = _typing.Literal["lag_ms"]  # noqa: Y015
+    _WhichOneofArgType__lag_ms: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__backlog_bytes) -> _WhichOneofReturnType__backlog_bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_ms) -> _WhichOneofReturnType__lag_ms | None: ...
+
+Global___ArchiveUsage: _TypeAlias = ArchiveUsage  # noqa: Y015
 
 @_typing.final
 class PartitionUsage(_message.Message):
@@ -347,15 +442,26 @@ class PartitionUsage(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     HIGH_WATERMARK_FIELD_NUMBER: _builtins.int
     REPLICAS_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FIELD_NUMBER: _builtins.int
+    LOCAL_START_OFFSET_FIELD_NUMBER: _builtins.int
+    ARCHIVE_END_OFFSET_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition number."""
     log_start_offset: _builtins.int
     """The leader's log start offset. Unset: the partition has no leader, or the leader did not respond."""
     high_watermark: _builtins.int
     """The leader's high watermark. Unset in the same cases."""
+    local_start_offset: _builtins.int
+    """The first offset on the leader's disk. Earlier records are read from the archive. Unset: no leader responded."""
+    archive_end_offset: _builtins.int
+    """The offset after the last archived record. Unset: nothing has been archived."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplicaUsage]:
         """The replicas, in the order of `Partition.replica_ids`."""
+
+    @_builtins.property
+    def archive(self) -> Global___ArchiveUsage:
+        """The archived part. Unset, like the following fields: the topic is not tiered."""
 
     def __init__(
         self,
@@ -364,17 +470,28 @@ class PartitionUsage(_message.Message):
         log_start_offset: _builtins.int | None = ...,
         high_watermark: _builtins.int | None = ...,
         replicas: _abc.Iterable[Global___ReplicaUsage] | None = ...,
+        archive: Global___ArchiveUsage | None = ...,
+        local_start_offset: _builtins.int | None = ...,
+        archive_end_offset: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_high_watermark", b"_high_watermark", "_log_start_offset", b"_log_start_offset", "high_watermark", b"high_watermark", "log_start_offset", b"log_start_offset"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_end_offset", b"_archive_end_offset", "_high_watermark", b"_high_watermark", "_local_start_offset", b"_local_start_offset", "_log_start_offset", b"_log_start_offset", "archive", b"archive", "archive_end_offset", b"archive_end_offset", "high_watermark", b"high_watermark", "local_start_offset", b"local_start_offset", "log_start_offset", b"log_start_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_high_watermark", b"_high_watermark", "_log_start_offset", b"_log_start_offset", "high_watermark", b"high_watermark", "log_start_offset", b"log_start_offset", "partition", b"partition", "replicas", b"replicas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_end_offset", b"_archive_end_offset", "_high_watermark", b"_high_watermark", "_local_start_offset", b"_local_start_offset", "_log_start_offset", b"_log_start_offset", "archive", b"archive", "archive_end_offset", b"archive_end_offset", "high_watermark", b"high_watermark", "local_start_offset", b"local_start_offset", "log_start_offset", b"log_start_offset", "partition", b"partition", "replicas", b"replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__archive_end_offset: _TypeAlias = _typing.Literal["archive_end_offset"]  # noqa: Y015
+    _WhichOneofArgType__archive_end_offset: _TypeAlias = _typing.Literal["_archive_end_offset", b"_archive_end_offset"]  # noqa: Y015
     _WhichOneofReturnType__high_watermark: _TypeAlias = _typing.Literal["high_watermark"]  # noqa: Y015
     _WhichOneofArgType__high_watermark: _TypeAlias = _typing.Literal["_high_watermark", b"_high_watermark"]  # noqa: Y015
+    _WhichOneofReturnType__local_start_offset: _TypeAlias = _typing.Literal["local_start_offset"]  # noqa: Y015
+    _WhichOneofArgType__local_start_offset: _TypeAlias = _typing.Literal["_local_start_offset", b"_local_start_offset"]  # noqa: Y015
     _WhichOneofReturnType__log_start_offset: _TypeAlias = _typing.Literal["log_start_offset"]  # noqa: Y015
     _WhichOneofArgType__log_start_offset: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset"]  # noqa: Y015
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__archive_end_offset) -> _WhichOneofReturnType__archive_end_offset | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__high_watermark) -> _WhichOneofReturnType__high_watermark | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__local_start_offset) -> _WhichOneofReturnType__local_start_offset | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__log_start_offset) -> _WhichOneofReturnType__log_start_offset | None: ...
 
@@ -657,9 +774,9 @@ class TopicDeletion(_message.Message):
     record_count: _builtins.int
     """Number of offsets. A compacted topic has fewer records."""
     size_bytes: _builtins.int
-    """Bytes of one replica of each partition."""
+    """Bytes of one replica of each partition, and of the archive. A record that is in both tiers counts once."""
     missing_partition_count: _builtins.int
-    """Number of partitions that the figures lack, because no leader reported them."""
+    """Number of partitions that the figures lack, because no leader reported them, for example while the archive is down."""
     def __init__(
         self,
         *,

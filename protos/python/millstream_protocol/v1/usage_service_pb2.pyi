@@ -45,6 +45,7 @@ class GetBrokerUsageResponse(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     HAS_OVERDUE_RECORDS_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FIELD_NUMBER: _builtins.int
     has_overdue_records: _builtins.bool
     """See `RetentionReport`, which a cluster below metadata version 6 cannot store."""
     @_builtins.property
@@ -55,20 +56,121 @@ class GetBrokerUsageResponse(_message.Message):
     def disk(self) -> Global___DiskReport:
         """How the disk fills. Brokers of version 0.3.0 leave it unset."""
 
+    @_builtins.property
+    def archive(self) -> Global___ArchiveReport:
+        """The state of the archive. Unset: the broker has no `archive.url`."""
+
     def __init__(
         self,
         *,
         usage: _monitoring_service_pb2.BrokerUsage | None = ...,
         has_overdue_records: _builtins.bool = ...,
         disk: Global___DiskReport | None = ...,
+        archive: Global___ArchiveReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "disk", b"disk", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "disk", b"disk", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetBrokerUsageResponse: _TypeAlias = GetBrokerUsageResponse  # noqa: Y015
+
+@_typing.final
+class ArchiveReport(_message.Message):
+    """The facts about the archive that the health check uses."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URL_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    BEHIND_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
+    UNREADABLE_FIELD_NUMBER: _builtins.int
+    CLEANUP_FAILS_FIELD_NUMBER: _builtins.int
+    PAUSED_FIELD_NUMBER: _builtins.int
+    url: _builtins.str
+    """The broker's `archive.url`."""
+    problem: _builtins.str
+    """Why the broker cannot use the archive, with the remedy. Empty if it can."""
+    cleanup_fails: _builtins.bool
+    """True if the objects of a deleted topic cannot be deleted."""
+    @_builtins.property
+    def behind(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
+        """The led partitions whose uploads fail or are overdue."""
+
+    @_builtins.property
+    def stopped(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
+        """The led partitions whose uploads wait for an operator."""
+
+    @_builtins.property
+    def unreadable(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
+        """The partitions in which a read found a missing or corrupt object."""
+
+    @_builtins.property
+    def paused(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
+        """The led partitions whose settings pause their uploads."""
+
+    def __init__(
+        self,
+        *,
+        url: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        behind: _abc.Iterable[Global___ArchiveFault] | None = ...,
+        stopped: _abc.Iterable[Global___ArchiveFault] | None = ...,
+        unreadable: _abc.Iterable[Global___ArchiveFault] | None = ...,
+        cleanup_fails: _builtins.bool = ...,
+        paused: _abc.Iterable[Global___ArchiveFault] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchiveReport: _TypeAlias = ArchiveReport  # noqa: Y015
+
+@_typing.final
+class ArchiveFault(_message.Message):
+    """A partition that has a problem with the archive."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    BACKLOG_BYTES_FIELD_NUMBER: _builtins.int
+    LAG_MS_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    reason: _builtins.str
+    """The cause, which may name the topic."""
+    backlog_bytes: _builtins.int
+    """Bytes that are not archived yet."""
+    lag_ms: _builtins.int
+    """The age of their oldest record, in milliseconds."""
+    end_offset: _builtins.int
+    """For a missing or corrupt object: the offset after its records. 0: unknown."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        reason: _builtins.str = ...,
+        backlog_bytes: _builtins.int = ...,
+        lag_ms: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backlog_bytes", b"backlog_bytes", "end_offset", b"end_offset", "lag_ms", b"lag_ms", "partition", b"partition", "reason", b"reason", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ArchiveFault: _TypeAlias = ArchiveFault  # noqa: Y015
 
 @_typing.final
 class DiskReport(_message.Message):
@@ -161,6 +263,9 @@ class GetReplicaUsageResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPICS_FIELD_NUMBER: _builtins.int
+    ARCHIVE_URL_FIELD_NUMBER: _builtins.int
+    archive_url: _builtins.str
+    """URL of the cluster's folder in the archive. Empty without an archive."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___HostedTopic]:
         """The topics that have a replica on the broker."""
@@ -169,10 +274,11 @@ class GetReplicaUsageResponse(_message.Message):
         self,
         *,
         topics: _abc.Iterable[Global___HostedTopic] | None = ...,
+        archive_url: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_url", b"archive_url", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -228,6 +334,8 @@ class HostedReplica(_message.Message):
     SEALED_DISK_BYTES_FIELD_NUMBER: _builtins.int
     SEALED_RECORD_BYTES_FIELD_NUMBER: _builtins.int
     STORES_DELETED_RECORDS_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
+    LOCAL_START_OFFSET_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition number."""
     size_bytes: _builtins.int
@@ -242,6 +350,8 @@ class HostedReplica(_message.Message):
     """Bytes of the records in those segments."""
     stores_deleted_records: _builtins.bool
     """True if the files may still contain records below `log_start_offset`. Set only if the request names topics."""
+    local_start_offset: _builtins.int
+    """The first offset on the disk."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If this replica is the leader: the ids of the replicas whose lag it knows, including its own. Otherwise empty."""
@@ -253,6 +363,10 @@ class HostedReplica(_message.Message):
     @_builtins.property
     def lag_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The lag of each of `replica_ids`, in milliseconds."""
+
+    @_builtins.property
+    def uploads(self) -> _monitoring_service_pb2.ArchiveUsage:
+        """If this replica leads a tiered partition: the state of its uploads. The metadata has the size and the record count."""
 
     def __init__(
         self,
@@ -267,10 +381,12 @@ class HostedReplica(_message.Message):
         sealed_disk_bytes: _builtins.int = ...,
         sealed_record_bytes: _builtins.int = ...,
         stores_deleted_records: _builtins.bool | None = ...,
+        uploads: _monitoring_service_pb2.ArchiveUsage | None = ...,
+        local_start_offset: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "stores_deleted_records", b"stores_deleted_records", "uploads", b"uploads"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "local_start_offset", b"local_start_offset", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "stores_deleted_records", b"stores_deleted_records", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__stores_deleted_records: _TypeAlias = _typing.Literal["stores_deleted_records"]  # noqa: Y015
     _WhichOneofArgType__stores_deleted_records: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records"]  # noqa: Y015
@@ -382,22 +498,26 @@ class TopicLimits(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     RETENTION_MS_FIELD_NUMBER: _builtins.int
     RETENTION_BYTES_FIELD_NUMBER: _builtins.int
+    ENDS_TIERING_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     retention_ms: _builtins.int
     """The value of `retention.ms`. Unset: no limit."""
     retention_bytes: _builtins.int
     """The value of `retention.bytes`. Unset: no limit."""
+    ends_tiering: _builtins.bool
+    """True if tiering ends, which deletes the records that are only in the archive."""
     def __init__(
         self,
         *,
         topic_id: _builtins.bytes = ...,
         retention_ms: _builtins.int | None = ...,
         retention_bytes: _builtins.int | None = ...,
+        ends_tiering: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "ends_tiering", b"ends_tiering", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__retention_bytes: _TypeAlias = _typing.Literal["retention_bytes"]  # noqa: Y015
     _WhichOneofArgType__retention_bytes: _TypeAlias = _typing.Literal["_retention_bytes", b"_retention_bytes"]  # noqa: Y015
@@ -451,7 +571,7 @@ class ExpiredRecords(_message.Message):
     record_count: _builtins.int
     """Number of offsets."""
     size_bytes: _builtins.int
-    """Bytes in the leader's log."""
+    """Bytes in the leader's log or in the archive."""
     def __init__(
         self,
         *,

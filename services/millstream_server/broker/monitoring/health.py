@@ -45,6 +45,7 @@ class NodeReports(NamedTuple):
 def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
     """Return the input of the rules."""
     quorum = reports.quorum
+    waiting_ids = _brokers_awaiting_uploads(image, reports.usage)
     return ClusterFacts(
         nodes=[_node_facts(node) for node in image.nodes.values()],
         partitions=[
@@ -85,11 +86,30 @@ def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
             if response.has_overdue_records and image.metadata_version < RETENTION_VERSION
         ],
         disks=[
-            _disk_facts(image, response)
+            _disk_facts(image, response)._replace(awaits_uploads=node_id in waiting_ids)
             for node_id, response in sorted(reports.usage.items())
             if response.usage.node_id == node_id and response.usage.disk_total_bytes
         ],
     )
+
+
+def _brokers_awaiting_uploads(
+    image: Image, usage: Mapping[int, GetBrokerUsageResponse]
+) -> set[int]:
+    """Only a leader reports its uploads, but the backlog fills the disks of all replicas."""
+    waiting = {
+        (fault.topic_id, fault.partition)
+        for response in usage.values()
+        for fault in (*response.archive.behind, *response.archive.stopped, *response.archive.paused)
+        if fault.backlog_bytes
+    }
+    return {
+        node_id
+        for topic_id in {topic_id for topic_id, _ in waiting} & image.topics.keys()
+        for partition in image.topics[topic_id].partitions
+        if (topic_id, partition.number) in waiting
+        for node_id in partition.replicas
+    }
 
 
 def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
@@ -123,10 +143,10 @@ def _node_facts(node: NodeState) -> NodeFacts:
 
 
 def health_response(
-    facts: ClusterFacts, access: Access, of_alerts: Iterable[Finding] = ()
+    facts: ClusterFacts, access: Access, further: Iterable[Finding] = ()
 ) -> pb.DescribeHealthResponse:
     """Return the findings, which name only the topics that the caller may describe."""
-    findings = [*find_problems(facts, lambda topic: access.permits(TOPIC, topic)), *of_alerts]
+    findings = [*find_problems(facts, lambda topic: access.permits(TOPIC, topic)), *further]
     counts = counts_of(facts)
     return pb.DescribeHealthResponse(
         status=_STATUSES[worst(findings)],

@@ -9,6 +9,11 @@ from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.disk_space.monitor import DiskMonitor
+from millstream_server.broker.monitoring.own_archive import (
+    archive_report,
+    describe_uploads,
+    folder_url,
+)
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
 from millstream_server.broker.replicas.jobs import run_job
@@ -18,6 +23,7 @@ from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.storage.log.deleted_records import stores_deleted_records
+from millstream_server.storage.model.retention import Expired
 
 # How long a call waits for the replicas of a new topic, and how often it looks for them.
 _OPENING_MS = 400
@@ -63,7 +69,10 @@ class OwnUsage:
             )
         overdue = context.cluster.retention.report.has_overdue_records
         return pb.GetBrokerUsageResponse(
-            usage=usage, has_overdue_records=overdue, disk=self._monitor.report()
+            usage=usage,
+            has_overdue_records=overdue,
+            disk=self._monitor.report(),
+            archive=archive_report(self._replicas),
         )
 
     async def get_replica_usage(
@@ -73,7 +82,7 @@ class OwnUsage:
         wanted, clock = set(request.topic_ids), self._context.clock
         await self._wait_until_opened(wanted, request.min_version)
         traffic = self._traffic.recent(clock.monotonic_ms())
-        response = pb.GetReplicaUsageResponse()
+        response = pb.GetReplicaUsageResponse(archive_url=folder_url(self._context))
         topics: dict[bytes, pb.HostedTopic] = {}
         found = [
             entry for entry in self._replicas.by_key.items() if not wanted or entry[0][0] in wanted
@@ -136,14 +145,7 @@ class OwnUsage:
         response = pb.GetExpiredRecordsResponse()
 
         async def measure(replica: Replica, limits: pb.TopicLimits) -> None:
-            expired = await measure_expired(
-                self._replicas,
-                replica.log,
-                limits.retention_ms if limits.HasField("retention_ms") else None,
-                limits.retention_bytes if limits.HasField("retention_bytes") else None,
-                self._context.clock.wall_ms(),
-            )
-            if expired is not None:
+            if (expired := await self._expired(replica, limits)) is not None:
                 response.partitions.add(
                     topic_id=limits.topic_id, partition=replica.state.number, **expired._asdict()
                 )
@@ -156,6 +158,28 @@ class OwnUsage:
         for first in range(0, len(led), PARTITIONS_PER_STEP):
             await asyncio.gather(*starmap(measure, led[first : first + PARTITIONS_PER_STEP]))
         return response
+
+    async def _expired(self, replica: Replica, limits: pb.TopicLimits) -> Expired | None:
+        """Return None if either tier cannot be read, because a part would understate the loss."""
+        context, log = self._context, replica.log
+        age_ms = limits.retention_ms if limits.HasField("retention_ms") else None
+        size_bytes = limits.retention_bytes if limits.HasField("retention_bytes") else None
+        local = await measure_expired(
+            self._replicas, log, age_ms, size_bytes, context.clock.wall_ms()
+        )
+        pointer = context.cluster.image.archive.pointer(*log.key)
+        if local is None or pointer is None or not log.has_evicted:
+            return local
+        if context.archive is None:
+            return None
+        from millstream_server.broker.monitoring.expired_archive import expired_in_both_tiers
+
+        start_offset = log.start_offset + local.record_count
+        if limits.ends_tiering:
+            start_offset = max(start_offset, log.local_start_offset)
+        return await expired_in_both_tiers(
+            context, context.archive.manifests, replica, pointer, (age_ms, size_bytes), start_offset
+        )
 
     async def _wait_until_opened(self, topic_ids: Collection[bytes], version: int) -> None:
         clock = self._context.clock
@@ -184,6 +208,7 @@ class OwnUsage:
             partition=state.number,
             size_bytes=replica.log.size_bytes,
             log_start_offset=replica.log.start_offset,
+            local_start_offset=replica.log.local_start_offset,
             high_watermark=state.high_watermark,
             sealed_disk_bytes=sealed_disk_bytes,
             sealed_record_bytes=sealed_record_bytes,
@@ -199,6 +224,8 @@ class OwnUsage:
             described.replica_ids.extend(known)
             described.lag_records.extend([state.lag_records(replica_id) for replica_id in known])
             described.lag_ms.extend([state.lag_ms(replica_id, now_ms) for replica_id in known])
+            if status := self._context.archiving.partitions.get(replica.log.key):
+                described.uploads.CopyFrom(describe_uploads(state.topic, status))
         return described
 
 

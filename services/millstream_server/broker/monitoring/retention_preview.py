@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
-from millstream_metadata.topics import topic_config
+from millstream_metadata.topics import tiering, topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.cluster.topic_lookup import topic_by_name
@@ -20,7 +20,8 @@ def lowered_limits(
     if request.topic:
         topic = topic_by_name(image, request.topic)
         configs = topic_config.altered(topic.configs, request.set, request.unset, defaults)
-        changes = [(topic, topic_config.settings(configs, defaults))]
+        stored = tiering.marked(configs) if image.archive.archive_id else configs
+        changes = [(topic, topic_config.settings(stored, defaults))]
     elif request.set or request.unset:
         raise ServiceError(Reason.INVALID_REQUEST, "topic: this field is required with settings")
     else:
@@ -29,12 +30,16 @@ def lowered_limits(
         changes = [(topic, topic_config.settings(topic.configs, confirmed)) for topic in topics]
     lowered = []
     for topic, changed in changes:
-        before = topic_config.settings(topic.configs, defaults).retention_limits
-        if any(map(_is_lower, changed.retention_limits, before)):
+        before = topic_config.settings(topic.configs, defaults)
+        ends_tiering = before.tiering and not changed.tiering
+        if ends_tiering or any(map(_is_lower, changed.retention_limits, before.retention_limits)):
             age_ms, size_bytes = changed.retention_limits
             lowered.append(
                 usage_pb.TopicLimits(
-                    topic_id=topic.topic_id, retention_ms=age_ms, retention_bytes=size_bytes
+                    topic_id=topic.topic_id,
+                    retention_ms=age_ms,
+                    retention_bytes=size_bytes,
+                    ends_tiering=ends_tiering,
                 )
             )
     return lowered

@@ -16,6 +16,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.monitoring.archive_health import archive_findings
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
@@ -62,9 +63,16 @@ class MonitoringServicer:
         a script that has just stopped a node does not see a healthy cluster."""
         self._check_image()
         reports, alerts = await asyncio.gather(self._health_reports.get(), self._alerts.overview())
-        facts = cluster_facts(await self._images.image(), reports)
+        image = await self._images.image()
+        of_archive = archive_findings(
+            image,
+            {node_id: response.archive for node_id, response in reports.usage.items()},
+            partial(caller.access.permits, TOPIC),
+        )
         of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
-        return health_response(facts, caller.access, of_alerts)
+        return health_response(
+            cluster_facts(image, reports), caller.access, [*of_archive, *of_alerts]
+        )
 
     async def describe_broker_usage(
         self, request: pb.DescribeBrokerUsageRequest, caller: Caller
@@ -95,7 +103,9 @@ class MonitoringServicer:
                 for name, topic_id in sorted(image.topic_ids.items())
                 if caller.access.permits(TOPIC, name)
             ]
-        response = pb.DescribeTopicUsageResponse(missing_broker_ids=reports.missing_broker_ids)
+        response = pb.DescribeTopicUsageResponse(
+            missing_broker_ids=reports.missing_broker_ids, archive_url=reports.archive_url
+        )
         in_step = 0
         for topic in selected:
             usage = reports.usage_of(topic, with_partitions=request.include_partitions)
@@ -211,7 +221,7 @@ class MonitoringServicer:
             return await forward(method, request, None, TIMEOUT_S)
 
         responses, failures = await ask_each(brokers, ask)
-        return ReplicaReports(responses, sorted(failures))
+        return ReplicaReports(self._plane.image, responses, sorted(failures))
 
 
 def _brokers(image: Image) -> list[NodeState]:

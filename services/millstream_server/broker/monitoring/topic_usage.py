@@ -3,21 +3,28 @@
 from collections.abc import Mapping
 
 from millstream.v1 import monitoring_service_pb2 as pb
-from millstream_metadata.image import PartitionState, TopicState
+from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_protocol.v1.usage_service_pb2 import (
     GetReplicaUsageResponse,
     HostedReplica,
     HostedTopic,
 )
+from millstream_server.broker.monitoring import archive_usage
 
 
 class ReplicaReports:
     """The responses of the brokers to one `GetReplicaUsage` request."""
 
     def __init__(
-        self, responses: Mapping[int, GetReplicaUsageResponse], missing_broker_ids: list[int]
+        self,
+        image: Image,
+        responses: Mapping[int, GetReplicaUsageResponse],
+        missing_broker_ids: list[int],
     ) -> None:
         self.missing_broker_ids = missing_broker_ids
+        self._image = image
+        urls = [response.archive_url for response in responses.values() if response.archive_url]
+        self.archive_url = max(urls, key=urls.count, default="")
         # By topic id and node id.
         self._hosted: dict[bytes, dict[int, HostedTopic]] = {}
         for node_id, response in responses.items():
@@ -31,13 +38,15 @@ class ReplicaReports:
         key = topic.topic_id, with_partitions
         computed = self._computed.get(key)
         if computed is None or computed[0] is not topic:
-            usage = _usage(topic, self._hosted.get(topic.topic_id, {}), with_partitions)
+            usage = _usage(
+                self._image, topic, self._hosted.get(topic.topic_id, {}), with_partitions
+            )
             computed = self._computed[key] = topic, usage
         return computed[1]
 
 
 def _usage(
-    topic: TopicState, hosted: Mapping[int, HostedTopic], with_partitions: bool
+    image: Image, topic: TopicState, hosted: Mapping[int, HostedTopic], with_partitions: bool
 ) -> pb.TopicUsage:
     partitions = topic.partitions
     usage = pb.TopicUsage(
@@ -77,6 +86,17 @@ def _usage(
             usage.record_count += max(0, main.high_watermark - main.log_start_offset)
         if with_partitions:
             _describe_partition(partition, replicas, leader, usage.partitions.add())
+    if archive_usage.is_tiered(image, topic):
+        tiers = [
+            archive_usage.of_partition(
+                image.archive.pointer(topic.topic_id, partition.number),
+                _leader(partition, reported.get(partition.number, {})),
+            )
+            for partition in partitions
+        ]
+        usage.archive.CopyFrom(archive_usage.of_topic([fields.archive for fields in tiers]))
+        for described, fields in zip(usage.partitions, tiers, strict=False):
+            described.MergeFrom(fields)
     return usage
 
 

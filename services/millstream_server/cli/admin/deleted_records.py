@@ -1,4 +1,4 @@
-"""Reports which brokers still have the bytes of deleted records."""
+"""Reports where the bytes of deleted records are still stored."""
 
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any
@@ -8,15 +8,21 @@ if TYPE_CHECKING:
 
 # The fields of a partition's document. Each lists brokers.
 STORED, UNKNOWN = "deletedRecordsStoredOn", "deletedRecordsUnknownOn"
+# A flag that only a tiered partition has.
+_IN_ARCHIVE = "deletedRecordsInArchive"
 
 
-def storage_fields(partition: "PartitionUsage") -> dict[str, list[int]]:
-    """Return the brokers that still store deleted records, and the brokers that did not say."""
+def storage_fields(partition: "PartitionUsage") -> dict[str, Any]:
+    """Return the brokers that still store deleted records, the brokers that did not say, and
+    whether the archive stores such records."""
     replicas = () if partition.log_start_offset == 0 else partition.replicas
-    return {
+    fields: dict[str, Any] = {
         field: [replica.node_id for replica in replicas if replica.stores_deleted_records is state]
         for field, state in ((STORED, True), (UNKNOWN, None))
     }
+    if partition.archive is not None:
+        fields[_IN_ARCHIVE] = partition.archive.stores_deleted_records
+    return fields
 
 
 def storage_warnings(topic: str, partitions: Collection[dict[str, Any]]) -> list[str]:
@@ -32,6 +38,11 @@ def storage_warnings(topic: str, partitions: Collection[dict[str, Any]]) -> list
         if found := {row["partition"]: row[field] for row in partitions if row.get(field)}:
             brokers = numbered("broker", set().union(*found.values()))
             warnings.append(f"{topic}: {text.format(numbered('partition', found), brokers)}")
+    if archived := [row["partition"] for row in partitions if row.get(_IN_ARCHIVE)]:
+        warnings.append(
+            f"{topic}: deleted records of {numbered('partition', archived)} may still be in the "
+            "archive, which keeps replaced objects for archive.delete.delay.ms"
+        )
     return warnings
 
 

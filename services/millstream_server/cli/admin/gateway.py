@@ -1,6 +1,7 @@
 """Calls the SDK for the commands that manage topics, groups and nodes, and returns documents."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document, target_ids
@@ -8,7 +9,7 @@ from millstream_server.cli.records.positions import PartitionId, StartPosition
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
 if TYPE_CHECKING:
-    from millstream import Admin, OffsetSpec, TopicUsage
+    from millstream import Admin, OffsetSpec, TopicUsageReport
 
 # The isolation levels.
 COMMITTED, UNCOMMITTED = "read_committed", "read_uncommitted"
@@ -287,17 +288,14 @@ def log_bounds(
     return out
 
 
-def topic_usages(admin: "Admin", topics: Sequence[str]) -> dict[str, "TopicUsage"]:
+def topic_usages(admin: "Admin", topics: Sequence[str]) -> "TopicUsageReport":
     """Return the usage of topics with their partitions, or nothing if the broker is too old."""
-    from millstream import UnsupportedError
+    from millstream import TopicUsageReport, UnsupportedError
 
-    if not topics:
-        return {}
-    try:
-        report = admin.describe_topic_usage(topics, include_partitions=True)
-    except UnsupportedError:
-        return {}
-    return {usage.name: usage for usage in report.topics}
+    if topics:
+        with suppress(UnsupportedError):
+            return admin.describe_topic_usage(topics, include_partitions=True)
+    return TopicUsageReport((), ())
 
 
 def offsets_at(

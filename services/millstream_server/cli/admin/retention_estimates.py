@@ -10,7 +10,9 @@ if TYPE_CHECKING:
 
 #: The amount if a lower retention deletes no record at once.
 NOTHING = "nothing (all records are still within the new limit)"
-_RETENTION_KEYS = frozenset({"cleanup.policy", "retention.bytes", "retention.ms"})
+_RETENTION_KEYS = frozenset(
+    {"cleanup.policy", "remote.storage.enable", "retention.bytes", "retention.ms"}
+)
 
 
 class Effects(NamedTuple):

@@ -112,7 +112,7 @@ def _add(invocation: Invocation, admin: Admin, topic: DeclaredTopic) -> None:
             f"warning: {topic.name} gets the replication factor {factor}, the cluster's current "
             "default: if more brokers join, run `millstream cluster replicate`"
         )
-    note_ineffective(invocation, created, topic.missing_settings(None))
+    note_ineffective(invocation, admin, created, topic.missing_settings(None))
 
 
 def _update(
@@ -126,7 +126,7 @@ def _update(
     if settings := topic.missing_settings(existing):
         gateway.alter_configs(admin, name, settings, [], validate_only=invocation.dry_run)
         note_change(invocation, name, settings, effects)
-        note_ineffective(invocation, document(existing), settings)
+        note_ineffective(invocation, admin, document(existing), settings)
     if topic.partitions > len(existing.partitions):
         admin.create_partitions({name: topic.partitions}, validate_only=invocation.dry_run)
         verb = "could have" if invocation.dry_run else "now has"

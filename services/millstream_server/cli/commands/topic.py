@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin import gateway, tiers
 from millstream_server.cli.admin.deleted_records import STORED, storage_fields, storage_warnings
 from millstream_server.cli.commands import topic_config
 from millstream_server.cli.invocation.invocation import Invocation
@@ -16,7 +16,7 @@ from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.runtime.text.quantities import format_size
 
 if TYPE_CHECKING:
-    from millstream import TopicUsage
+    from millstream import Admin, TopicUsage
 
 _TOPICS = Annotated[
     list[str],
@@ -29,6 +29,15 @@ _LIST_COLUMNS = (
     Column("internal", "internal", wide=True),
     Column("id", "topicId", wide=True),
     Column("configs", "configs", wide=True),
+)
+_TIER_COLUMNS = (
+    Column("on disk", "onDisk", right=True),
+    Column("archived", "archived", right=True),
+    Column("upload lag", "lag", right=True),
+)
+_SEAM_COLUMNS = (
+    Column("local start", "localStartOffset", wide=True, right=True),
+    Column("archive end", "archiveEndOffset", wide=True, right=True),
 )
 _PARTITION_COLUMNS = (
     Column("partition", "partition", right=True),
@@ -51,12 +60,41 @@ def list_topics(
         bool, typer.Option("--internal", "-i", help="Include internal topics.")
     ] = False,
 ) -> None:
-    """List the topics."""
+    """List the topics.
+
+    If a topic is archived, the list also has the bytes on the disks of all replicas, the bytes in
+    the archive, and the age of the oldest record that is not archived yet.
+    """
     with invocation.admin() as admin:
         topics = gateway.list_topics(admin, include_internal=internal)
+        usages = _usages_if_tiered(invocation, admin, topics)
     rows = [_summary(topic) for topic in topics]
+    for topic, row in zip(topics, rows, strict=True):
+        if usage := usages.get(topic["name"]):
+            topic.update(tiers.topic_fields(usage))
+            row.update(tiers.cells(usage))
+    columns = (*_LIST_COLUMNS, *_TIER_COLUMNS) if usages else _LIST_COLUMNS
     advice = "No topics. `millstream topic create NAME` creates one."
-    invocation.output.show(topics, Table(_LIST_COLUMNS, rows, empty=advice))
+    invocation.output.show(topics, Table(columns, rows, empty=advice))
+
+
+def _usages_if_tiered(
+    invocation: Invocation, admin: "Admin", topics: Sequence[dict[str, Any]]
+) -> dict[str, "TopicUsage"]:
+    """Return the usage of all topics if one of these is tiered. Without any leader, all brokers may
+    be down, and the command must not wait for them."""
+    from millstream import MillstreamError, UnsupportedError
+
+    if not any(map(tiers.is_enabled, topics)) or not _partition_ids(topics):
+        return {}
+    try:
+        usages = admin.describe_topic_usage().topics
+    except UnsupportedError:
+        return {}
+    except MillstreamError as error:
+        invocation.output.warn(f"the sizes in the archive are unknown: {error}")
+        return {}
+    return {usage.name: usage for usage in usages} if any(usage.archive for usage in usages) else {}
 
 
 def _summary(topic: dict[str, Any]) -> dict[str, Any]:
@@ -128,7 +166,7 @@ def create(
             done = "could be created" if invocation.dry_run else "created"
             count = len(topic["partitions"])
             invocation.output.note(f"{name} {done}: {count} partition{'s' * (count != 1)}")
-            topic_config.note_ineffective(invocation, topic, wanted)
+            topic_config.note_ineffective(invocation, admin, topic, wanted)
     if not invocation.output.prints_tables:
         invocation.output.show(created)
 
@@ -139,20 +177,26 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
         found = gateway.describe_topics(admin, topics)
         ends = gateway.log_bounds(admin, _partition_ids(found))
         # Only topics with an available leader, so that this does not wait if all brokers are down.
-        usages = gateway.topic_usages(admin, sorted({name for name, _ in ends}))
+        report = gateway.topic_usages(admin, sorted({name for name, _ in ends}))
+        usages = {usage.name: usage for usage in report.topics}
+        of_tiers = {
+            name: tiers.summary(admin, usage, report.archive_url) for name, usage in usages.items()
+        }
     for topic in found:
         if topic["name"] in usages:
             _add_usage(topic, usages[topic["name"]])
+        if "archive" in topic:
+            topic["archiveUrl"] = report.archive_url
         for partition in topic["partitions"]:
             bounds = ends.get((topic["name"], partition["partition"]))
             if bounds is not None:
                 partition["logStartOffset"], partition["highWatermark"] = bounds
     tables = [
         Table(
-            _PARTITION_COLUMNS,
+            (*_PARTITION_COLUMNS, *_SEAM_COLUMNS) if "archive" in topic else _PARTITION_COLUMNS,
             [_partition_row(partition) for partition in topic["partitions"]],
             _title(topic),
-            footer=_saving(topic),
+            footer=_saving(topic) + of_tiers.get(topic["name"], []),
         )
         for topic in found
     ]
@@ -170,8 +214,9 @@ def _add_usage(topic: dict[str, Any], usage: "TopicUsage") -> None:
         topic["sealedRecordBytes"] = usage.sealed_record_bytes
         topic["sealedDiskBytes"] = usage.sealed_disk_bytes
         topic["unsealedBytes"] = max(0, usage.disk_bytes - usage.sealed_disk_bytes)
+    topic.update(tiers.topic_fields(usage))
     for partition, reported in zip(topic["partitions"], usage.partitions, strict=False):
-        partition.update(storage_fields(reported))
+        partition.update(storage_fields(reported) | tiers.partition_fields(reported))
 
 
 def _partition_row(partition: dict[str, Any]) -> dict[str, Any]:
@@ -224,20 +269,23 @@ def delete(
     from millstream import MillstreamError
 
     with invocation.admin() as admin:
-        present = []
+        found = []
         for name in topics:
             try:
-                gateway.describe_topics(admin, [name])
-                present.append(name)
+                found += gateway.describe_topics(admin, [name])
             except MillstreamError as error:
                 if not if_exists or error.code != "UNKNOWN_TOPIC":
                     raise
                 invocation.output.note(f"{name} does not exist")
+        present = [topic["name"] for topic in found]
+        usages = _usages_if_tiered(invocation, admin, found).values()
+        archives = [usage.archive for usage in usages if usage.archive and usage.name in present]
+        archived = f", including {tiers.archived_amount(archives)} in the archive" * bool(archives)
         if invocation.dry_run:
-            invocation.output.note(f"would delete {', '.join(present) or 'nothing'}")
+            invocation.output.note(f"would delete {', '.join(present) or 'nothing'}{archived}")
             return
         if present:
-            invocation.confirm(f"Delete {', '.join(present)} with all records?")
+            invocation.confirm(f"Delete {', '.join(present)} with all records{archived}?")
             gateway.delete_topics(admin, present)
             invocation.output.note(f"deleted {', '.join(present)}")
 

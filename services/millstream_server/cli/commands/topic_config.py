@@ -2,18 +2,22 @@
 
 import sys
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from millstream_metadata.topics.inert_configs import INERT_KEYS
-from millstream_server.cli.admin import gateway
+from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, TIERING_KEYS
+from millstream_server.cli.admin import gateway, tiers
 from millstream_server.cli.admin.retention_estimates import NOTHING, Effects, effects_of
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
+
+if TYPE_CHECKING:
+    from millstream import Admin
 
 _COLUMNS = (
     Column("key", "key"),
@@ -65,8 +69,8 @@ def alter_config(
         if not invocation.dry_run:
             confirm_effects(invocation, {topic: effects})
             gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
-    note_change(invocation, topic, changes, effects)
-    note_ineffective(invocation, described, wanted)
+        note_change(invocation, topic, changes, effects)
+        note_ineffective(invocation, admin, described, wanted)
 
 
 def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> None:
@@ -103,7 +107,7 @@ def note_change(
 
 
 def note_ineffective(
-    invocation: Invocation, topic: Mapping[str, Any], settings: Mapping[str, str]
+    invocation: Invocation, admin: "Admin", topic: Mapping[str, Any], settings: Mapping[str, str]
 ) -> None:
     """Print a note for each accepted setting that does not have the effect that its value
     suggests."""
@@ -111,9 +115,39 @@ def note_ineffective(
     for key in INERT_KEYS:
         if key.name in settings:
             invocation.output.note(f"{name}: {key.name} is only stored. {key.documentation}")
+    if not TIERING_KEYS.keys().isdisjoint(settings):
+        _note_tiering(invocation, admin, topic, settings)
     factor = min(len(partition["replicaIds"]) for partition in topic["partitions"])
     if (minimum := int(settings.get(_MIN_INSYNC_REPLICAS, 1))) > factor:
         invocation.output.note(
             f"{name}: {_MIN_INSYNC_REPLICAS}={minimum} exceeds the replication factor, so the "
             f"effective value is {factor}"
         )
+
+
+def _note_tiering(
+    invocation: Invocation, admin: "Admin", topic: Mapping[str, Any], settings: Mapping[str, str]
+) -> None:
+    """Say why the settings of tiering have no effect, or how long the archive keeps the records."""
+    from millstream import MillstreamError, UnsupportedError
+
+    name, is_switched = topic["name"], REMOTE_STORAGE_ENABLE in settings
+    is_enabled = tiers.is_enabled({"configs": {**topic["configs"], **settings}})
+    if is_switched and not is_enabled:
+        return
+    notes: list[str] = []
+    obstacle = "there is no tiered storage without the node setting archive.url"
+    try:
+        if admin.describe_topic_usage().archive_url:
+            obstacle = "" if is_enabled else f"the topic lacks {REMOTE_STORAGE_ENABLE}=true"
+            if is_switched and not invocation.dry_run:
+                notes = tiers.retention(admin, name)
+    except UnsupportedError:
+        obstacle = "there is no tiered storage in the brokers' version"
+    except MillstreamError as error:  # The change itself has succeeded.
+        obstacle, notes = "", [f"cannot check that the cluster has an archive: {error}"]
+    if obstacle:
+        keys = (key for key in settings if key in TIERING_KEYS)
+        notes = [f"{key} is only stored. Has no effect: {obstacle}." for key in keys]
+    for note in notes:
+        invocation.output.note(f"{name}: {note}")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin import gateway, tiers
 from millstream_server.cli.admin.deleted_records import (
     STORED,
     numbered,
@@ -98,13 +98,16 @@ def trim(
         if chosen and (unknown := chosen - leaders.keys()):
             output.warn(f"{topic} has no {numbered('partition', unknown)}")
         unavailable = leaders.keys() - rows.keys()
+        archived = _archived_part(admin, topic, rows) if tiers.is_enabled(found) else ""
         if not invocation.dry_run:
             kept = sum(row["keptRecords"] for row in rows.values())
-            invocation.confirm(f"Permanently delete {_amount(topic, rows)}, and keep {kept:,}?")
+            invocation.confirm(
+                f"Permanently delete {_amount(topic, rows)}{archived}, and keep {kept:,}?"
+            )
             rows, failure = _delete(invocation, admin, topic, rows)
         summary = f"{'would delete' if invocation.dry_run else 'deleted'} {_amount(topic, rows)}"
         report = output.warn if failure or unavailable else output.note
-        report(summary)
+        report(summary if failure else summary + archived)
         if not invocation.dry_run:
             _await_removal(invocation, admin, topic, rows)
     documents = list(rows.values())
@@ -163,6 +166,17 @@ def _amount(topic: str, rows: _Rows) -> str:
     }
     place = f"{numbered('partition', counts)} of {topic}" if counts else topic
     return f"{counted(sum(counts.values()), 'record')} from {place}"
+
+
+def _archived_part(admin: "Admin", topic: str, rows: _Rows) -> str:
+    """Return a clause that counts the archived records among those to delete, if there are any."""
+    count = 0
+    for usage in gateway.topic_usages(admin, [topic]).topics:
+        for partition in usage.partitions:
+            if (row := rows.get(partition.partition)) and partition.archive_end_offset:
+                unarchived = max(0, row["logStartOffset"] - partition.archive_end_offset)
+                count += max(0, row["deletedRecords"] - unarchived)
+    return f", including {count:,} in the archive" if count else ""
 
 
 def _delete(

@@ -46,6 +46,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
         [A, BY_ID],
     ),
     ("DeleteRecords", {"deletions": [{"topic": "a"}, {"topic": "b"}]}, "DELETE", [A, B]),
+    ("ResumeArchiving", {"topic": "a"}, "DELETE", [A]),
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
     ("ListFields", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("ListPatterns", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/monitoring_service.proto.
  */
 export const file_millstream_v1_monitoring_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QioQMKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEhkKDGJyb2tlcl9jb3VudBgFIAEoDUgAiAEBEh4KEWNvb3JkaW5hdG9yX2NvdW50GAYgASgNSAGIAQESJwoabGVhZGVybGVzc19wYXJ0aXRpb25fY291bnQYByABKA1IAogBARItCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgIIAEoDUgDiAEBQg8KDV9icm9rZXJfY291bnRCFAoSX2Nvb3JkaW5hdG9yX2NvdW50Qh0KG19sZWFkZXJsZXNzX3BhcnRpdGlvbl9jb3VudEIjCiFfdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQifAoNSGVhbHRoRmluZGluZxIrCgZzdGF0dXMYASABKA4yGy5taWxsc3RyZWFtLnYxLkhlYWx0aFN0YXR1cxIMCgR0ZXh0GAIgASgJEhAKCG5vZGVfaWRzGAMgAygNEhAKCGFkdmlzb3J5GAQgASgIEgwKBGNvZGUYBSABKAkiVAoHVHJhZmZpYxIYChByZWNvcmRzX2luX3Blcl9zGAEgASgBEhYKDmJ5dGVzX2luX3Blcl9zGAIgASgBEhcKD2J5dGVzX291dF9wZXJfcxgDIAEoASJHChlEZXNjcmliZVRvcGljVXNhZ2VSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAiABKAgiYwoaRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2USKQoGdG9waWNzGAEgAygLMhkubWlsbHN0cmVhbS52MS5Ub3BpY1VzYWdlEhoKEm1pc3NpbmdfYnJva2VyX2lkcxgCIAMoDSL+AgoKVG9waWNVc2FnZRIMCgRuYW1lGAEgASgJEhAKCGludGVybmFsGAIgASgIEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKA0SHwoXb2ZmbGluZV9wYXJ0aXRpb25fY291bnQYBSABKA0SKAogdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQYBiABKA0SEgoKc2l6ZV9ieXRlcxgHIAEoBBISCgpkaXNrX2J5dGVzGAggASgEEhQKDHJlY29yZF9jb3VudBgJIAEoBBInCgd0cmFmZmljGAogASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljEjEKCnBhcnRpdGlvbnMYCyADKAsyHS5taWxsc3RyZWFtLnYxLlBhcnRpdGlvblVzYWdlEhkKEXNlYWxlZF9kaXNrX2J5dGVzGAwgASgEEhsKE3NlYWxlZF9yZWNvcmRfYnl0ZXMYDSABKAQitgEKDlBhcnRpdGlvblVzYWdlEhEKCXBhcnRpdGlvbhgBIAEoDRIdChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGwoOaGlnaF93YXRlcm1hcmsYAyABKARIAYgBARItCghyZXBsaWNhcxgEIAMoCzIbLm1pbGxzdHJlYW0udjEuUmVwbGljYVVzYWdlQhMKEV9sb2dfc3RhcnRfb2Zmc2V0QhEKD19oaWdoX3dhdGVybWFyayLRAQoMUmVwbGljYVVzYWdlEg8KB25vZGVfaWQYASABKA0SFwoKc2l6ZV9ieXRlcxgCIAEoBEgAiAEBEhgKC2xhZ19yZWNvcmRzGAMgASgESAGIAQESEwoGbGFnX21zGAQgASgESAKIAQESIwoWc3RvcmVzX2RlbGV0ZWRfcmVjb3JkcxgFIAEoCEgDiAEBQg0KC19zaXplX2J5dGVzQg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zQhkKF19zdG9yZXNfZGVsZXRlZF9yZWNvcmRzIhwKGkRlc2NyaWJlQnJva2VyVXNhZ2VSZXF1ZXN0IkoKG0Rlc2NyaWJlQnJva2VyVXNhZ2VSZXNwb25zZRIrCgdicm9rZXJzGAEgAygLMhoubWlsbHN0cmVhbS52MS5Ccm9rZXJVc2FnZSLNAQoLQnJva2VyVXNhZ2USDwoHbm9kZV9pZBgBIAEoDRIPCgdmYWlsdXJlGAIgASgJEhgKEGRpc2tfdG90YWxfYnl0ZXMYAyABKAQSFwoPZGlza19mcmVlX2J5dGVzGAQgASgEEhEKCWxvZ19ieXRlcxgFIAEoBBInCgd0cmFmZmljGAYgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljEi0KB2hpc3RvcnkYByADKAsyHC5taWxsc3RyZWFtLnYxLlRyYWZmaWNTYW1wbGUiTgoNVHJhZmZpY1NhbXBsZRIUCgx0aW1lc3RhbXBfbXMYASABKAMSJwoHdHJhZmZpYxgCIAEoCzIWLm1pbGxzdHJlYW0udjEuVHJhZmZpYyKhAQoXUHJldmlld1JldGVudGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSPAoDc2V0GAIgAygLMi8ubWlsbHN0cmVhbS52MS5QcmV2aWV3UmV0ZW50aW9uUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRoqCghTZXRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIpYBChhQcmV2aWV3UmV0ZW50aW9uUmVzcG9uc2USLAoGdG9waWNzGAEgAygLMhwubWlsbHN0cmVhbS52MS5Ub3BpY0RlbGV0aW9uEjAKB3BlbmRpbmcYAiADKAsyHy5taWxsc3RyZWFtLnYxLlBlbmRpbmdSZXRlbnRpb24SGgoSaGlkZGVuX3RvcGljX2NvdW50GAMgASgNImkKDVRvcGljRGVsZXRpb24SDQoFdG9waWMYASABKAkSFAoMcmVjb3JkX2NvdW50GAIgASgEEhIKCnNpemVfYnl0ZXMYAyABKAQSHwoXbWlzc2luZ19wYXJ0aXRpb25fY291bnQYBCABKA0iSAoQUGVuZGluZ1JldGVudGlvbhIPCgdzZXR0aW5nGAEgASgJEg8KB2FwcGxpZWQYAiABKAMSEgoKY29uZmlndXJlZBgDIAEoAyp6CgxIZWFsdGhTdGF0dXMSHQoZSEVBTFRIX1NUQVRVU19VTlNQRUNJRklFRBAAEhQKEEhFQUxUSF9TVEFUVVNfT0sQARIZChVIRUFMVEhfU1RBVFVTX1dBUk5JTkcQAhIaChZIRUFMVEhfU1RBVFVTX0NSSVRJQ0FMEAMyxAMKEU1vbml0b3JpbmdTZXJ2aWNlEmIKDkRlc2NyaWJlSGVhbHRoEiQubWlsbHN0cmVhbS52MS5EZXNjcmliZUhlYWx0aFJlcXVlc3QaJS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlSGVhbHRoUmVzcG9uc2UiA5ACARJuChJEZXNjcmliZVRvcGljVXNhZ2USKC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlVG9waWNVc2FnZVJlcXVlc3QaKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlVG9waWNVc2FnZVJlc3BvbnNlIgOQAgEScQoTRGVzY3JpYmVCcm9rZXJVc2FnZRIpLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVCcm9rZXJVc2FnZVJlcXVlc3QaKi5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQnJva2VyVXNhZ2VSZXNwb25zZSIDkAIBEmgKEFByZXZpZXdSZXRlbnRpb24SJi5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXF1ZXN0GicubWlsbHN0cmVhbS52MS5QcmV2aWV3UmV0ZW50aW9uUmVzcG9uc2UiA5ACAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
+  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QioQMKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEhkKDGJyb2tlcl9jb3VudBgFIAEoDUgAiAEBEh4KEWNvb3JkaW5hdG9yX2NvdW50GAYgASgNSAGIAQESJwoabGVhZGVybGVzc19wYXJ0aXRpb25fY291bnQYByABKA1IAogBARItCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgIIAEoDUgDiAEBQg8KDV9icm9rZXJfY291bnRCFAoSX2Nvb3JkaW5hdG9yX2NvdW50Qh0KG19sZWFkZXJsZXNzX3BhcnRpdGlvbl9jb3VudEIjCiFfdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQifAoNSGVhbHRoRmluZGluZxIrCgZzdGF0dXMYASABKA4yGy5taWxsc3RyZWFtLnYxLkhlYWx0aFN0YXR1cxIMCgR0ZXh0GAIgASgJEhAKCG5vZGVfaWRzGAMgAygNEhAKCGFkdmlzb3J5GAQgASgIEgwKBGNvZGUYBSABKAkiVAoHVHJhZmZpYxIYChByZWNvcmRzX2luX3Blcl9zGAEgASgBEhYKDmJ5dGVzX2luX3Blcl9zGAIgASgBEhcKD2J5dGVzX291dF9wZXJfcxgDIAEoASJHChlEZXNjcmliZVRvcGljVXNhZ2VSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAiABKAgieAoaRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2USKQoGdG9waWNzGAEgAygLMhkubWlsbHN0cmVhbS52MS5Ub3BpY1VzYWdlEhoKEm1pc3NpbmdfYnJva2VyX2lkcxgCIAMoDRITCgthcmNoaXZlX3VybBgDIAEoCSKsAwoKVG9waWNVc2FnZRIMCgRuYW1lGAEgASgJEhAKCGludGVybmFsGAIgASgIEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKA0SHwoXb2ZmbGluZV9wYXJ0aXRpb25fY291bnQYBSABKA0SKAogdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQYBiABKA0SEgoKc2l6ZV9ieXRlcxgHIAEoBBISCgpkaXNrX2J5dGVzGAggASgEEhQKDHJlY29yZF9jb3VudBgJIAEoBBInCgd0cmFmZmljGAogASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljEjEKCnBhcnRpdGlvbnMYCyADKAsyHS5taWxsc3RyZWFtLnYxLlBhcnRpdGlvblVzYWdlEhkKEXNlYWxlZF9kaXNrX2J5dGVzGAwgASgEEhsKE3NlYWxlZF9yZWNvcmRfYnl0ZXMYDSABKAQSLAoHYXJjaGl2ZRgOIAEoCzIbLm1pbGxzdHJlYW0udjEuQXJjaGl2ZVVzYWdlIuMBCgxBcmNoaXZlVXNhZ2USEgoKc2l6ZV9ieXRlcxgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKAQSGgoNYmFja2xvZ19ieXRlcxgDIAEoBEgAiAEBEhMKBmxhZ19tcxgEIAEoBEgBiAEBEioKBXN0YXRlGAUgASgOMhsubWlsbHN0cmVhbS52MS5BcmNoaXZlU3RhdGUSDwoHcHJvYmxlbRgGIAEoCRIeChZzdG9yZXNfZGVsZXRlZF9yZWNvcmRzGAcgASgIQhAKDl9iYWNrbG9nX2J5dGVzQgkKB19sYWdfbXMi1AIKDlBhcnRpdGlvblVzYWdlEhEKCXBhcnRpdGlvbhgBIAEoDRIdChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGwoOaGlnaF93YXRlcm1hcmsYAyABKARIAYgBARItCghyZXBsaWNhcxgEIAMoCzIbLm1pbGxzdHJlYW0udjEuUmVwbGljYVVzYWdlEiwKB2FyY2hpdmUYBSABKAsyGy5taWxsc3RyZWFtLnYxLkFyY2hpdmVVc2FnZRIfChJsb2NhbF9zdGFydF9vZmZzZXQYBiABKARIAogBARIfChJhcmNoaXZlX2VuZF9vZmZzZXQYByABKARIA4gBAUITChFfbG9nX3N0YXJ0X29mZnNldEIRCg9faGlnaF93YXRlcm1hcmtCFQoTX2xvY2FsX3N0YXJ0X29mZnNldEIVChNfYXJjaGl2ZV9lbmRfb2Zmc2V0ItEBCgxSZXBsaWNhVXNhZ2USDwoHbm9kZV9pZBgBIAEoDRIXCgpzaXplX2J5dGVzGAIgASgESACIAQESGAoLbGFnX3JlY29yZHMYAyABKARIAYgBARITCgZsYWdfbXMYBCABKARIAogBARIjChZzdG9yZXNfZGVsZXRlZF9yZWNvcmRzGAUgASgISAOIAQFCDQoLX3NpemVfYnl0ZXNCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXNCGQoXX3N0b3Jlc19kZWxldGVkX3JlY29yZHMiHAoaRGVzY3JpYmVCcm9rZXJVc2FnZVJlcXVlc3QiSgobRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlEisKB2Jyb2tlcnMYASADKAsyGi5taWxsc3RyZWFtLnYxLkJyb2tlclVzYWdlIs0BCgtCcm9rZXJVc2FnZRIPCgdub2RlX2lkGAEgASgNEg8KB2ZhaWx1cmUYAiABKAkSGAoQZGlza190b3RhbF9ieXRlcxgDIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYBCABKAQSEQoJbG9nX2J5dGVzGAUgASgEEicKB3RyYWZmaWMYBiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSLQoHaGlzdG9yeRgHIAMoCzIcLm1pbGxzdHJlYW0udjEuVHJhZmZpY1NhbXBsZSJOCg1UcmFmZmljU2FtcGxlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxInCgd0cmFmZmljGAIgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljIqEBChdQcmV2aWV3UmV0ZW50aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRI8CgNzZXQYAiADKAsyLy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXF1ZXN0LlNldEVudHJ5Eg0KBXVuc2V0GAMgAygJGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEilgEKGFByZXZpZXdSZXRlbnRpb25SZXNwb25zZRIsCgZ0b3BpY3MYASADKAsyHC5taWxsc3RyZWFtLnYxLlRvcGljRGVsZXRpb24SMAoHcGVuZGluZxgCIAMoCzIfLm1pbGxzdHJlYW0udjEuUGVuZGluZ1JldGVudGlvbhIaChJoaWRkZW5fdG9waWNfY291bnQYAyABKA0iaQoNVG9waWNEZWxldGlvbhINCgV0b3BpYxgBIAEoCRIUCgxyZWNvcmRfY291bnQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBIfChdtaXNzaW5nX3BhcnRpdGlvbl9jb3VudBgEIAEoDSJIChBQZW5kaW5nUmV0ZW50aW9uEg8KB3NldHRpbmcYASABKAkSDwoHYXBwbGllZBgCIAEoAxISCgpjb25maWd1cmVkGAMgASgDKnoKDEhlYWx0aFN0YXR1cxIdChlIRUFMVEhfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFAoQSEVBTFRIX1NUQVRVU19PSxABEhkKFUhFQUxUSF9TVEFUVVNfV0FSTklORxACEhoKFkhFQUxUSF9TVEFUVVNfQ1JJVElDQUwQAyqWAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRBUkNISVZFX1NUQVRFX0FDVElWRRABEhgKFEFSQ0hJVkVfU1RBVEVfUEFVU0VEEAISGAoUQVJDSElWRV9TVEFURV9CRUhJTkQQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBDLEAwoRTW9uaXRvcmluZ1NlcnZpY2USYgoORGVzY3JpYmVIZWFsdGgSJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlSGVhbHRoUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVIZWFsdGhSZXNwb25zZSIDkAIBEm4KEkRlc2NyaWJlVG9waWNVc2FnZRIoLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2UiA5ACARJxChNEZXNjcmliZUJyb2tlclVzYWdlEikubWlsbHN0cmVhbS52MS5EZXNjcmliZUJyb2tlclVzYWdlUmVxdWVzdBoqLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlIgOQAgESaAoQUHJldmlld1JldGVudGlvbhImLm1pbGxzdHJlYW0udjEuUHJldmlld1JldGVudGlvblJlcXVlc3QaJy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * Requests the health of the cluster.
@@ -232,6 +232,13 @@ export type DescribeTopicUsageResponse = Message<"millstream.v1.DescribeTopicUsa
    * @generated from field: repeated uint32 missing_broker_ids = 2;
    */
   missingBrokerIds: number[];
+
+  /**
+   * URL of the cluster's folder in the archive, which SQL engines read. Empty: no broker reported an archive.
+   *
+   * @generated from field: string archive_url = 3;
+   */
+  archiveUrl: string;
 };
 
 /**
@@ -290,7 +297,7 @@ export type TopicUsage = Message<"millstream.v1.TopicUsage"> & {
   underReplicatedPartitionCount: number;
 
   /**
-   * Bytes of one replica of each partition: the leader, or else the largest replica.
+   * Bytes on the disk of one replica of each partition: the leader, or else the largest replica.
    *
    * @generated from field: uint64 size_bytes = 7;
    */
@@ -337,6 +344,13 @@ export type TopicUsage = Message<"millstream.v1.TopicUsage"> & {
    * @generated from field: uint64 sealed_record_bytes = 13;
    */
   sealedRecordBytes: bigint;
+
+  /**
+   * The sums of the partitions, with their highest lag and their worst state. Unset: the topic is not tiered.
+   *
+   * @generated from field: millstream.v1.ArchiveUsage archive = 14;
+   */
+  archive?: ArchiveUsage;
 };
 
 /**
@@ -345,6 +359,69 @@ export type TopicUsage = Message<"millstream.v1.TopicUsage"> & {
  */
 export const TopicUsageSchema: GenMessage<TopicUsage> = /*@__PURE__*/
   messageDesc(file_millstream_v1_monitoring_service, 6);
+
+/**
+ * The archived part of a topic or partition. Its newest records are usually also on the brokers' disks.
+ *
+ * @generated from message millstream.v1.ArchiveUsage
+ */
+export type ArchiveUsage = Message<"millstream.v1.ArchiveUsage"> & {
+  /**
+   * Bytes of the archived segments with their indexes, without the objects that await deletion.
+   *
+   * @generated from field: uint64 size_bytes = 1;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * Number of offsets in those segments.
+   *
+   * @generated from field: uint64 record_count = 2;
+   */
+  recordCount: bigint;
+
+  /**
+   * Bytes in the leader's log that are not archived yet. Unset: a leader did not respond.
+   *
+   * @generated from field: optional uint64 backlog_bytes = 3;
+   */
+  backlogBytes?: bigint;
+
+  /**
+   * The upload lag: milliseconds since the oldest of those records was appended, or 0. Unset in the same case.
+   *
+   * @generated from field: optional uint64 lag_ms = 4;
+   */
+  lagMs?: bigint;
+
+  /**
+   * The state of the uploads.
+   *
+   * @generated from field: millstream.v1.ArchiveState state = 5;
+   */
+  state: ArchiveState;
+
+  /**
+   * A clause for people that says why uploads are behind or stopped.
+   *
+   * @generated from field: string problem = 6;
+   */
+  problem: string;
+
+  /**
+   * True if the archive may still contain records below the log start offset.
+   *
+   * @generated from field: bool stores_deleted_records = 7;
+   */
+  storesDeletedRecords: boolean;
+};
+
+/**
+ * Describes the message millstream.v1.ArchiveUsage.
+ * Use `create(ArchiveUsageSchema)` to create a new message.
+ */
+export const ArchiveUsageSchema: GenMessage<ArchiveUsage> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 7);
 
 /**
  * The logs of a partition.
@@ -379,6 +456,27 @@ export type PartitionUsage = Message<"millstream.v1.PartitionUsage"> & {
    * @generated from field: repeated millstream.v1.ReplicaUsage replicas = 4;
    */
   replicas: ReplicaUsage[];
+
+  /**
+   * The archived part. Unset, like the following fields: the topic is not tiered.
+   *
+   * @generated from field: millstream.v1.ArchiveUsage archive = 5;
+   */
+  archive?: ArchiveUsage;
+
+  /**
+   * The first offset on the leader's disk. Earlier records are read from the archive. Unset: no leader responded.
+   *
+   * @generated from field: optional uint64 local_start_offset = 6;
+   */
+  localStartOffset?: bigint;
+
+  /**
+   * The offset after the last archived record. Unset: nothing has been archived.
+   *
+   * @generated from field: optional uint64 archive_end_offset = 7;
+   */
+  archiveEndOffset?: bigint;
 };
 
 /**
@@ -386,7 +484,7 @@ export type PartitionUsage = Message<"millstream.v1.PartitionUsage"> & {
  * Use `create(PartitionUsageSchema)` to create a new message.
  */
 export const PartitionUsageSchema: GenMessage<PartitionUsage> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 7);
+  messageDesc(file_millstream_v1_monitoring_service, 8);
 
 /**
  * The log of one replica.
@@ -436,7 +534,7 @@ export type ReplicaUsage = Message<"millstream.v1.ReplicaUsage"> & {
  * Use `create(ReplicaUsageSchema)` to create a new message.
  */
 export const ReplicaUsageSchema: GenMessage<ReplicaUsage> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 8);
+  messageDesc(file_millstream_v1_monitoring_service, 9);
 
 /**
  * Requests the disks and the traffic of the brokers.
@@ -451,7 +549,7 @@ export type DescribeBrokerUsageRequest = Message<"millstream.v1.DescribeBrokerUs
  * Use `create(DescribeBrokerUsageRequestSchema)` to create a new message.
  */
 export const DescribeBrokerUsageRequestSchema: GenMessage<DescribeBrokerUsageRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 9);
+  messageDesc(file_millstream_v1_monitoring_service, 10);
 
 /**
  * The disks and the traffic of the brokers.
@@ -472,7 +570,7 @@ export type DescribeBrokerUsageResponse = Message<"millstream.v1.DescribeBrokerU
  * Use `create(DescribeBrokerUsageResponseSchema)` to create a new message.
  */
 export const DescribeBrokerUsageResponseSchema: GenMessage<DescribeBrokerUsageResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 10);
+  messageDesc(file_millstream_v1_monitoring_service, 11);
 
 /**
  * The disk and the traffic of a broker.
@@ -535,7 +633,7 @@ export type BrokerUsage = Message<"millstream.v1.BrokerUsage"> & {
  * Use `create(BrokerUsageSchema)` to create a new message.
  */
 export const BrokerUsageSchema: GenMessage<BrokerUsage> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 11);
+  messageDesc(file_millstream_v1_monitoring_service, 12);
 
 /**
  * The traffic of a broker during five seconds.
@@ -563,7 +661,7 @@ export type TrafficSample = Message<"millstream.v1.TrafficSample"> & {
  * Use `create(TrafficSampleSchema)` to create a new message.
  */
 export const TrafficSampleSchema: GenMessage<TrafficSample> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 12);
+  messageDesc(file_millstream_v1_monitoring_service, 13);
 
 /**
  * The change to preview.
@@ -598,7 +696,7 @@ export type PreviewRetentionRequest = Message<"millstream.v1.PreviewRetentionReq
  * Use `create(PreviewRetentionRequestSchema)` to create a new message.
  */
 export const PreviewRetentionRequestSchema: GenMessage<PreviewRetentionRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 13);
+  messageDesc(file_millstream_v1_monitoring_service, 14);
 
 /**
  * The effect of a change on the stored records.
@@ -633,7 +731,7 @@ export type PreviewRetentionResponse = Message<"millstream.v1.PreviewRetentionRe
  * Use `create(PreviewRetentionResponseSchema)` to create a new message.
  */
 export const PreviewRetentionResponseSchema: GenMessage<PreviewRetentionResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 14);
+  messageDesc(file_millstream_v1_monitoring_service, 15);
 
 /**
  * An estimate of the records that a lower retention deletes from a topic immediately.
@@ -656,14 +754,14 @@ export type TopicDeletion = Message<"millstream.v1.TopicDeletion"> & {
   recordCount: bigint;
 
   /**
-   * Bytes of one replica of each partition.
+   * Bytes of one replica of each partition, and of the archive. A record that is in both tiers counts once.
    *
    * @generated from field: uint64 size_bytes = 3;
    */
   sizeBytes: bigint;
 
   /**
-   * Number of partitions that the figures lack, because no leader reported them.
+   * Number of partitions that the figures lack, because no leader reported them, for example while the archive is down.
    *
    * @generated from field: uint32 missing_partition_count = 4;
    */
@@ -675,7 +773,7 @@ export type TopicDeletion = Message<"millstream.v1.TopicDeletion"> & {
  * Use `create(TopicDeletionSchema)` to create a new message.
  */
 export const TopicDeletionSchema: GenMessage<TopicDeletion> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 15);
+  messageDesc(file_millstream_v1_monitoring_service, 16);
 
 /**
  * A default that is lower on the nodes than the value that the cluster applies.
@@ -710,7 +808,7 @@ export type PendingRetention = Message<"millstream.v1.PendingRetention"> & {
  * Use `create(PendingRetentionSchema)` to create a new message.
  */
 export const PendingRetentionSchema: GenMessage<PendingRetention> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_monitoring_service, 16);
+  messageDesc(file_millstream_v1_monitoring_service, 17);
 
 /**
  * How serious a problem is.
@@ -752,6 +850,54 @@ export enum HealthStatus {
  */
 export const HealthStatusSchema: GenEnum<HealthStatus> = /*@__PURE__*/
   enumDesc(file_millstream_v1_monitoring_service, 0);
+
+/**
+ * The state of the uploads to the archive.
+ *
+ * @generated from enum millstream.v1.ArchiveState
+ */
+export enum ArchiveState {
+  /**
+   * Unknown, because no leader responded.
+   *
+   * @generated from enum value: ARCHIVE_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Records are uploaded on time.
+   *
+   * @generated from enum value: ARCHIVE_STATE_ACTIVE = 1;
+   */
+  ACTIVE = 1,
+
+  /**
+   * The topic's settings pause the uploads.
+   *
+   * @generated from enum value: ARCHIVE_STATE_PAUSED = 2;
+   */
+  PAUSED = 2,
+
+  /**
+   * Uploads fail or are overdue. The leader keeps retrying.
+   *
+   * @generated from enum value: ARCHIVE_STATE_BEHIND = 3;
+   */
+  BEHIND = 3,
+
+  /**
+   * The archive contradicts the log, so uploads wait for an operator.
+   *
+   * @generated from enum value: ARCHIVE_STATE_STOPPED = 4;
+   */
+  STOPPED = 4,
+}
+
+/**
+ * Describes the enum millstream.v1.ArchiveState.
+ */
+export const ArchiveStateSchema: GenEnum<ArchiveState> = /*@__PURE__*/
+  enumDesc(file_millstream_v1_monitoring_service, 1);
 
 /**
  * Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does

@@ -1,0 +1,46 @@
+"""`ResumeArchiving`: served here or forwarded to the leader of the partition."""
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+
+
+class Resuming:
+    """Lets an operator continue the uploads of a partition whose archive contradicts its log."""
+
+    def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
+        self._replicas = replicas
+        self._routing = routing
+        self._peers = peers
+
+    async def resume(
+        self, request: pb.ResumeArchivingRequest, caller: Caller
+    ) -> pb.ResumeArchivingResponse:
+        """Resume the uploads if they have stopped. Raises ServiceError."""
+        context, routing = self._replicas.context, self._routing
+        await routing.catch_up([(request.topic, [request.partition])])
+        topic = routing.topic(request.topic)
+        leader_id = routing.remote_leader(topic, request.partition, request.forwarded)
+        if leader_id is not None:
+            call = forward(
+                self._peers.stub(routing.image, leader_id).ResumeArchiving,
+                pb.ResumeArchivingRequest(
+                    topic=topic.name, partition=request.partition, forwarded=True
+                ),
+                caller,
+                context.config.forward_timeout_ms / 1000,
+                if_unimplemented=f"broker {leader_id} runs a version that has no archive",
+            )
+            return await unless_fenced(call, leader_id, lambda: routing.image)
+        if context.archiving.resume is None:
+            raise ServiceError(
+                Reason.INVALID_CONFIG, f"the leader, broker {context.node_id}, has no archive.url"
+            )
+        replica = self._replicas.find(topic.topic_id, request.partition)
+        replica.check_readable()
+        return pb.ResumeArchivingResponse(outcome=await context.archiving.resume(replica.log.key))

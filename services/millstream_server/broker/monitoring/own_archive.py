@@ -1,0 +1,85 @@
+"""Describes this broker's use of the archive, for the broker that collects the reports."""
+
+from millstream.v1 import monitoring_service_pb2 as public
+from millstream_protocol.v1.usage_service_pb2 import ArchiveReport
+from millstream_server.broker.monitoring.archive_usage import resume_advice
+from millstream_server.broker.replicas.archive_status import ArchiveStatus
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.runtime.text.time_formats import format_duration
+
+# A burst may delay uploads for this long without a warning.
+_OVERDUE_MS_MAX = 300_000
+
+
+def upload_state(status: ArchiveStatus) -> tuple["public.ArchiveState.ValueType", str]:
+    """Return the state of a led partition's uploads, and the cause of any problem."""
+    if status.conflict:
+        return public.ARCHIVE_STATE_STOPPED, status.conflict
+    if status.error:
+        return public.ARCHIVE_STATE_BEHIND, status.error
+    if status.is_paused:
+        return public.ARCHIVE_STATE_PAUSED, ""
+    if status.overdue_ms > _OVERDUE_MS_MAX:
+        return public.ARCHIVE_STATE_BEHIND, (
+            f"an upload has been due for over {format_duration(_OVERDUE_MS_MAX)}, so check the "
+            "bandwidth to the archive"
+        )
+    return public.ARCHIVE_STATE_ACTIVE, ""
+
+
+def describe_uploads(topic: str, status: ArchiveStatus) -> public.ArchiveUsage:
+    """Return the part of a partition's usage that only its leader knows."""
+    state, problem = upload_state(status)
+    if status.conflict:
+        problem = f"uploads have stopped: {problem}; {resume_advice(topic)}"
+    elif problem:
+        problem = f"uploads are behind: {problem}"
+    return public.ArchiveUsage(
+        backlog_bytes=status.backlog_bytes,
+        lag_ms=status.backlog_ms,
+        state=state,
+        problem=problem,
+        stores_deleted_records=status.stores_deleted_records,
+    )
+
+
+def archive_report(replicas: Replicas) -> ArchiveReport | None:
+    """Return the facts for the health check, or None if the broker has no archive."""
+    context, archived = replicas.context, replicas.reader.archived
+    if context.archive is None or archived is None:
+        return None
+    problem = context.archive.problem
+    report = ArchiveReport(
+        url=context.archive.store.url,
+        problem=f"{problem}; {problem.action}" if problem else "",
+        cleanup_fails=bool(context.archiving.cleanup_error),
+    )
+    faults_by_state = {
+        public.ARCHIVE_STATE_PAUSED: report.paused,
+        public.ARCHIVE_STATE_BEHIND: report.behind,
+        public.ARCHIVE_STATE_STOPPED: report.stopped,
+    }
+    for (topic_id, number), status in context.archiving.partitions.items():
+        state, reason = upload_state(status)
+        if state in faults_by_state:
+            faults_by_state[state].add(
+                topic_id=topic_id,
+                partition=number,
+                reason=reason,
+                backlog_bytes=status.backlog_bytes,
+                lag_ms=status.backlog_ms,
+            )
+    for lost in archived.problems.found:
+        topic_id, number = lost.key
+        report.unreadable.add(topic_id=topic_id, partition=number, reason=lost.message)
+    return report
+
+
+def folder_url(context: BrokerContext) -> str:
+    """Return the URL of the cluster's folder in the archive, or an empty string."""
+    if context.archive is None or not context.cluster.image.archive.archive_id:
+        return ""
+    from millstream_server.archive.manifests.names import root_of
+
+    return f"{context.archive.store.url.rstrip('/')}/{root_of(context.cluster.image)}"

@@ -1,0 +1,158 @@
+"""The commands show both tiers of a topic, count archived records, and report the archive's
+problems."""
+
+import json
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from millstream import Admin, TopicPartition, UnknownPartitionError
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.tiered_topics import RECORDS, TieredTopic, archive_settings
+from tests.waiting import wait_until
+
+NAMES = (f"logs.t{number}" for number in count())
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("archive")
+
+
+@pytest.fixture(scope="module")
+def cluster(folder):
+    with Cluster(config=archive_settings(folder)) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def admin(cluster):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as client:
+        yield client
+
+
+@pytest.fixture(scope="module")
+def shared(cluster, admin):
+    """Half of the records are only in the archive, and the others only on the disk."""
+    topic = TieredTopic(admin, {"bootstrap.servers": cluster.bootstrap_servers}, "logs.shared")
+    topic.pause()
+    return topic
+
+
+@pytest.fixture
+def topic(cluster, admin):
+    created = TieredTopic(admin, {"bootstrap.servers": cluster.bootstrap_servers}, next(NAMES))
+    yield created
+    admin.delete_topics([created.name])
+
+
+@pytest.fixture
+def run(cluster, capsys):
+    def run_command(line, code=0):
+        capsys.readouterr()
+        result = main(["topic", *line.split(), "-b", cluster.bootstrap_servers, "--timeout", "60s"])
+        out, err = capsys.readouterr()
+        assert result == code, err
+        return json.loads(out) if "--format json" in line else out + err
+
+    return run_command
+
+
+def finding(admin, code):
+    findings = admin.describe_health().findings
+    return next((found.text for found in findings if found.code == code), None)
+
+
+def test_describe_shows_the_tiers_the_lag_and_the_retention(shared, run):
+    text = run("describe logs.shared")
+    assert f"in the archive: {RECORDS} records (" in text
+    assert "deleted from the archive: after 7d (retention.ms)" in text
+    assert "(paused), " in text
+    (described,) = run("describe logs.shared --format json")
+    (partition,) = described["partitions"]
+    assert (partition["localStartOffset"], partition["archiveEndOffset"]) == (RECORDS, RECORDS)
+    assert described["archive"] == partition["archive"]
+    assert described["archive"]["backlogBytes"] > 0
+    assert Path(described["archiveUrl"].removeprefix("file://"), "topics/logs.shared").is_dir()
+
+
+def test_the_list_has_the_tiers_of_tiered_topics_only(shared, run):
+    run("create plain")
+    wait_until(lambda: "(paused)" in run("list"))
+    topics = {listed["name"]: listed for listed in run("list --format json")}
+    assert topics["logs.shared"]["archive"]["sizeBytes"] > 0
+    assert "archive" not in topics["plain"]
+
+
+def test_settings_say_whether_and_for_how_long_a_topic_is_archived(shared, run):
+    assert "lacks remote.storage.enable=true" in run("create later -c local.retention.ms=1")
+    assert "is not archived" in run("resume-archiving later -y", code=1)
+    text = run("alter-config later -s remote.storage.enable=true")
+    assert "deleted from the archive: after 7d" in text
+    assert "only stored" not in text
+
+
+def test_confirmations_count_the_archived_records(shared, run):
+    assert f"including {RECORDS} records (" in run("delete logs.shared", code=1)
+    for position, archived in (("30", 30), ("end", RECORDS)):
+        text = run(f"trim logs.shared -o {position}", code=1)
+        assert f"including {archived} in the archive" in text
+
+
+def test_previews_count_each_record_of_both_tiers_once(shared, admin, run):
+    def preview(changes):
+        (deletion,) = admin.preview_retention(shared.name, changes).topics
+        return deletion.record_count, deletion.size_bytes
+
+    usage = shared.usage()
+    archived = RECORDS, usage.archive.size_bytes
+    assert preview({"retention.ms": 86_400_000}) == (0, 0)
+    assert preview({"retention.ms": 1}) == (2 * RECORDS, archived[1] + usage.size_bytes)
+    assert preview({"retention.bytes": usage.size_bytes}) == archived
+    assert preview({"remote.storage.enable": "false"}) == archived
+    assert not admin.preview_retention(shared.name, {"local.retention.bytes": 1}).topics
+    off = "-s remote.storage.enable=false -s remote.log.delete.on.disable=true"
+    assert f"would delete about {RECORDS} records" in run(
+        f"alter-config logs.shared {off} --dry-run"
+    )
+
+
+def test_a_trim_warns_that_the_archive_still_has_the_records(topic, run):
+    assert "may still be in the archive" in run(f"trim {topic.name} -o 30 -y")
+    assert topic.usage().archive.record_count == RECORDS - 30
+
+
+def test_a_stopped_partition_is_reported_and_resumed_after_a_confirmation(topic, admin, run):
+    assert "found no stopped partition" in run(f"resume-archiving {topic.name}")
+    assert admin.resume_archiving(TopicPartition(topic.name, 0)) == ""
+    with pytest.raises(UnknownPartitionError):
+        admin.resume_archiving(TopicPartition(topic.name, 1))
+    topic.contradict()
+    command = f"resume-archiving {topic.name}"
+    assert command in wait_until(lambda: finding(admin, "ARCHIVE_STOPPED"))
+    assert command in run(f"describe {topic.name}")
+    assert "would resume partition 0" in run(f"{command} --dry-run")
+    assert "pass --yes" in run(command, code=1)
+    assert "has no partition 1" in run(f"{command} -p 1 -y", code=1)
+    assert f"continues at offset {RECORDS}" in run(f"{command} -y")
+    topic.wait_until_evicted()
+    wait_until(lambda: not finding(admin, "ARCHIVE_STOPPED"))
+
+
+def test_a_missing_object_is_reported_with_the_trim_that_gives_it_up(topic, admin):
+    lost = topic.lose_objects()
+    text = finding(admin, "ARCHIVE_OBJECT_LOST")
+    assert any(path.name in text for path in lost)
+    assert f"`millstream topic trim {topic.name} -p 0 -o " in text
+
+
+def test_an_unmounted_archive_is_reported_with_its_backlog(topic, admin, folder):
+    away = folder.rename(folder.with_name("away"))
+    topic.append()
+    wait_until(lambda: f"{topic.name}:0" in (finding(admin, "ARCHIVE_BACKLOG") or ""))
+    assert topic.usage().archive.record_count == RECORDS
+    away.rename(folder)
+    topic.wait_until_evicted()
+    wait_until(lambda: not admin.describe_health().findings)
