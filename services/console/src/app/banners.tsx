@@ -46,11 +46,11 @@ export function Disconnected({ brokers }: { brokers: string[] }) {
   );
 }
 
-/** Critical problems, and the warnings about disks, which become critical if they are ignored. */
+/** Critical problems, and the warnings about storage, which become critical if they are ignored. */
 export function Urgent({ health }: { health: DescribeHealthResponse | undefined }) {
   const isCritical = health?.status === HealthStatus.CRITICAL;
-  const disk = health?.findings.find(({ code }) => code.startsWith("DISK_"));
-  const text = isCritical ? headline(health).join(" ") : disk && sentence(disk.text);
+  const storage = health?.findings.find(({ code }) => /^(DISK|ARCHIVE)_/.test(code));
+  const text = isCritical ? headline(health).join(" ") : storage && sentence(storage.text);
   if (!text) return null;
   const Icon = isCritical ? CircleAlert : TriangleAlert;
   return (

@@ -7,6 +7,7 @@ import { useCluster } from "../api/queries";
 import { bytes, compact, count, duration, UNKNOWN } from "../text/numbers";
 import { Badge, Card } from "../ui/layout";
 import { type Column, Table } from "../ui/table";
+import { archiveColumns } from "./tiers";
 
 interface ReplicaProps {
   partition: Partition;
@@ -91,7 +92,14 @@ export function PartitionMap({ topic, usage }: { topic: Topic; usage: TopicUsage
       ),
     })),
     { title: "Offsets", numeric: true, minor: true, cell: offsets },
-    { title: "Size", numeric: true, minor: true, sortKey: size, cell: (one) => bytes(size(one)) },
+    {
+      title: usage.archive ? "On disk" : "Size",
+      numeric: true,
+      minor: true,
+      sortKey: size,
+      cell: (one) => bytes(size(one)),
+    },
+    ...(usage.archive ? archiveColumns((partition: Partition) => logs(partition)?.archive) : []),
   ];
   return (
     <Card title="Partitions">

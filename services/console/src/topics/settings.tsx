@@ -19,7 +19,8 @@ const ORIGINS: Partial<Record<ConfigSource, string>> = {
   [ConfigSource.DEFAULT]: "Default",
 };
 // The settings that decide which records are deleted, or can be lost.
-const DESTRUCTIVE = /retention|cleanup|compaction|unclean/;
+const DESTRUCTIVE =
+  /(?<!local\.)retention|cleanup|compaction|unclean|remote\.(storage|log\.delete)/;
 
 /** Returns the value in a readable unit, or an empty string. */
 function reading(key: string, value: string): string {
@@ -115,7 +116,9 @@ function SettingDialog({
   const preview = useQuery({
     queryKey: ["retention", change],
     queryFn: ({ signal }) => monitoring.previewRetention(change, { signal }),
-    enabled: key.startsWith("retention.") && (inherits || /^\d+$/.test(value.trim())),
+    enabled:
+      /^(retention|remote\.storage)\./.test(key) &&
+      (inherits || /^(\d+|false)$/.test(value.trim())),
   });
   const lost = preview.data?.topics[0];
   async function save() {

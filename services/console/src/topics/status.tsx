@@ -4,6 +4,7 @@ import type { TopicUsage } from "@millstream/v1/monitoring_service_pb";
 import { listed } from "../text/numbers";
 import { Badge } from "../ui/layout";
 import { Notice } from "../ui/states";
+import { UploadBadge } from "./tiers";
 
 export function TopicBadge({ topic }: { topic: TopicUsage }) {
   if (topic.offlinePartitionCount)
@@ -11,6 +12,7 @@ export function TopicBadge({ topic }: { topic: TopicUsage }) {
   if (topic.underReplicatedPartitionCount) {
     return <Badge tone="warning">{topic.underReplicatedPartitionCount} under-replicated</Badge>;
   }
+  if (topic.archive) return <UploadBadge archive={topic.archive} />;
   return topic.internal && <Badge tone="neutral">internal</Badge>;
 }
 

@@ -22,6 +22,7 @@ import { TrimDialog } from "./dialogs/trim_dialog";
 import { PartitionMap } from "./partition_map";
 import { Settings } from "./settings";
 import { MissingBrokers, TopicBadge } from "./status";
+import { ArchiveSize, UploadLag, UploadProblem } from "./tiers";
 
 const PARENT = { page: "topics", title: "Topics" };
 const ACTIONS = [
@@ -98,6 +99,7 @@ export function TopicPage({ name }: { name: string }) {
             ) : (
               <>
                 <MissingBrokers ids={missing} />
+                <UploadProblem usage={usage} />
                 <Figures usage={usage} />
                 <PartitionMap topic={topic} usage={usage} />
                 {seesGroups && <Readers name={name} />}
@@ -120,7 +122,7 @@ export function TopicPage({ name }: { name: string }) {
 }
 
 function Figures({ usage }: { usage: TopicUsage }) {
-  const { traffic } = usage;
+  const { archive, traffic } = usage;
   return (
     <Stats>
       <Stat
@@ -129,16 +131,18 @@ function Figures({ usage }: { usage: TopicUsage }) {
         note={`in ${counted(usage.partitionCount, "partition")}`}
       />
       <Stat
-        name="Size"
+        name={archive ? "On disk" : "Size"}
         value={bytes(usage.sizeBytes)}
         note={`${bytes(usage.diskBytes)} with all replicas`}
       />
+      {archive && <ArchiveSize archive={archive} />}
       <Stat
         name="Records in"
         value={rate(traffic?.recordsInPerS)}
         note={byteRate(traffic?.bytesInPerS)}
       />
       <Stat name="Bytes out" value={byteRate(traffic?.bytesOutPerS)} note="to consumers" />
+      {archive && <UploadLag archive={archive} />}
     </Stats>
   );
 }

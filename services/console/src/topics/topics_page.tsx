@@ -13,6 +13,7 @@ import { Empty, Loaded } from "../ui/states";
 import { type Column, FilterBox, Table, useFilter } from "../ui/table";
 import { CreateDialog } from "./dialogs/create_dialog";
 import { MissingBrokers, TopicBadge } from "./status";
+import { archiveColumns } from "./tiers";
 
 export function TopicsPage() {
   const [onCluster, onTopics] = [useMay("cluster"), useMay("anyTopic")];
@@ -48,6 +49,9 @@ function TopicList({ all }: { all: TopicUsage[] }) {
       readers.set(topic, [...(readers.get(topic) ?? []), group.groupId]);
   }
   const topics = all.filter((topic) => showsInternal || !topic.internal);
+  const hasArchive = topics.some((topic) => topic.archive);
+  const sizeTitle = hasArchive ? "On disk" : "Size";
+  const archived = bytes(sum(topics, (topic) => topic.archive?.sizeBytes));
   const columns: Column<TopicUsage>[] = [
     {
       title: "Topic",
@@ -83,11 +87,12 @@ function TopicList({ all }: { all: TopicUsage[] }) {
       cell: (topic) => count(topic.recordCount),
     },
     {
-      title: "Size",
+      title: sizeTitle,
       numeric: true,
       sortKey: (topic) => topic.sizeBytes,
       cell: (topic) => bytes(topic.sizeBytes),
     },
+    ...(hasArchive ? archiveColumns((topic: TopicUsage) => topic.archive) : []),
     {
       title: "Records in",
       numeric: true,
@@ -136,9 +141,9 @@ function TopicList({ all }: { all: TopicUsage[] }) {
             )}
           />
           <Stat
-            name="Size"
+            name={sizeTitle}
             value={bytes(sum(topics, (topic) => topic.sizeBytes))}
-            note={`${bytes(sum(topics, (topic) => topic.diskBytes))} with all replicas`}
+            note={`${bytes(sum(topics, (topic) => topic.diskBytes))} with all replicas${hasArchive ? `, and ${archived} in the archive` : ""}`}
           />
           <Stat
             name="Records in"

@@ -10,7 +10,7 @@ import type { TopicDialogProps } from "./props";
 export function DeleteDialog({ topic, usage, isUsageComplete, onClose }: TopicDialogProps) {
   const readers = useLag(topic.name).data?.groups.map((group) => escaped(group.groupId)) ?? [];
   const records = isUsageComplete
-    ? `${counted(usage.recordCount, "record")} (${bytes(usage.sizeBytes)})`
+    ? `${counted(usage.recordCount, "record")} (${bytes(usage.sizeBytes)}${usage.archive ? " on disk" : ""})`
     : "records";
   async function remove() {
     await visible(metadata.deleteTopic({ topicId: topic.topicId }));
@@ -26,6 +26,12 @@ export function DeleteDialog({ topic, usage, isUsageComplete, onClose }: TopicDi
       onClose={onClose}
     >
       <p>This deletes the topic and its {records}, and cannot be undone.</p>
+      {!!usage.archive?.recordCount && (
+        <Notice tone="warning">
+          This includes {counted(usage.archive.recordCount, "record")} (
+          {bytes(usage.archive.sizeBytes)}) in the archive.
+        </Notice>
+      )}
       {readers.length > 0 && <Notice tone="warning">It is read by {listed(readers)}.</Notice>}
     </FormDialog>
   );

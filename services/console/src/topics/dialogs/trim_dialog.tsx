@@ -39,7 +39,7 @@ async function plan(
   });
 }
 
-export function TrimDialog({ topic, onClose }: TopicDialogProps) {
+export function TrimDialog({ topic, usage, onClose }: TopicDialogProps) {
   const [scope, setScope] = useState<"old" | "all">("old");
   const [time, setTime] = useState(() => inputTime(Date.now() - DAY_MS));
   const beforeMs = scope === "old" ? Date.parse(time) : undefined;
@@ -102,7 +102,7 @@ export function TrimDialog({ topic, onClose }: TopicDialogProps) {
                   sum(partitions, (one) => one.end - one.start),
                   "record",
                 )}
-                , and cannot be undone.
+                {usage.archive && ", also from the archive"}, and cannot be undone.
               </Notice>
             ) : (
               <Notice tone="info">There are no such records.</Notice>
