@@ -101,6 +101,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot seal its logs: they take more disk space, and searches are slower."
           action: "Run `millstream cluster health` for the cause. The broker's log names the partitions whose jobs fail."
+      - alert: MillstreamArchiveUnusable
+        expr: millstream_archive_unusable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the archive: it uploads nothing, and cannot read archived records."
+          action: "Run `millstream cluster health` for the cause. Check archive.url, the credentials and the object store."
+      - alert: MillstreamArchiveBacklog
+        expr: sum by (cluster, millstream_cluster) (millstream_archive_behind_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads of {{ $value }} partitions fail or are overdue, so their records accumulate on the brokers' disks."
+          action: "Run `millstream cluster health` for the size of the backlog and its cause."
+      - alert: MillstreamArchiveStopped
+        expr: sum by (cluster, millstream_cluster) (millstream_archive_stopped_partitions) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have stopped uploading, because the archive contradicts their logs."
+          action: "Read the cause in `millstream cluster health` before you run `millstream topic resume-archiving`."
+      - alert: MillstreamArchiveObjectLost
+        expr: max by (cluster, millstream_cluster) (millstream_archive_unreadable_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects of the archive are missing or corrupt: consumers and searches that need them fail."
+          action: "Restore the object that `millstream cluster health` names, and check the bucket's lifecycle rules."
       - alert: MillstreamPossibleLoss
         expr: sum by (cluster, millstream_cluster) (increase(millstream_possible_losses_total[1h])) > 0
         labels: {severity: critical}

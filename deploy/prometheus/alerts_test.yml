@@ -321,3 +321,41 @@ tests:
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamAlertRuleFailing"}', value: 1}]}
       - {eval_time: 14m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamAlertDeliveryFailing"}', value: 1}]}
       - {eval_time: 18m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamArchiveUnusable, but not for a short outage
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_archive_unusable{cluster="a",instance="one"}', values: "1 1 0 1x8 0x5"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: []}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveUnusable"}', value: 1}]}
+      - {eval_time: 14m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamArchiveBacklog, also across a failover, but not for the lag of a paused topic
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_archive_upload_lag_seconds{cluster="a",instance="one",topic="paused"}', values: "86400+60x30"}
+      - {series: 'millstream_archive_behind_partitions{cluster="a",instance="one",topic="paused"}', values: "0x30"}
+      - {series: 'millstream_archive_behind_partitions{cluster="a",instance="one",topic="logs"}', values: "0x4 1x4 stale"}
+      - {series: 'millstream_archive_behind_partitions{cluster="a",instance="two",topic="logs"}', values: "0x9 1x9 0x10"}
+    promql_expr_test:
+      - {eval_time: 14m, expr: *firing, exp_samples: []}
+      - {eval_time: 16m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveBacklog"}', value: 1}]}
+      - {eval_time: 21m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamArchiveStopped and MillstreamArchiveObjectLost
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_archive_stopped_partitions{cluster="a",instance="one",topic="logs"}', values: "0x2 1x3 0x12"}
+      - {series: 'millstream_archive_unreadable_partitions{cluster="a",instance="one"}', values: "0x9 2x3 0x5"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: *firing, exp_samples: []}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveStopped"}', value: 1}]}
+      - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveObjectLost"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}

@@ -2,7 +2,18 @@
 
 from grafana_foundation_sdk.models import dashboard as model
 
-from dashboards import alerts, groups, health, layout, links, nodes, style, topics, transactions
+from dashboards import (
+    alerts,
+    archive,
+    groups,
+    health,
+    layout,
+    links,
+    nodes,
+    style,
+    topics,
+    transactions,
+)
 from dashboards.layout import Line
 from dashboards.panels import Panel, graph
 from dashboards.promql import CLUSTER, TOP, by, metric, per_node, quantile, rate, top_rates
@@ -277,6 +288,9 @@ def build() -> model.Dashboard:
             Line(_disks()),
             Line(_disk_outlook()),
             Line(_sealing()),
+            "Archive",
+            Line(archive.tier_graphs()),
+            Line(archive.request_graphs()),
             "Nodes",
             Line([nodes.history()], height=9),
             Line(_load()),

@@ -2,7 +2,7 @@
 
 from grafana_foundation_sdk.models import dashboard as model
 
-from dashboards import groups, layout, links, style
+from dashboards import archive, groups, layout, links, style
 from dashboards.layout import Line
 from dashboards.panels import Panel, graph, tile
 from dashboards.promql import TOP, TOPIC, by, metric, per_node, rate, top_gauges, top_rates
@@ -158,6 +158,7 @@ def build() -> model.Dashboard:
             Line(_traffic("bytes", "Bps")),
             "Size",
             Line([size_graph(TOPIC), by_broker]),
+            Line(archive.tier_graphs(TOPIC)),
             "Partitions and replication",
             Line([_partitions()], height=10),
             Line(lag_graphs(TOPIC)),
