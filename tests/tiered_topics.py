@@ -73,7 +73,7 @@ class TieredTopic:
         path = self._published_head()
         head = json.loads(path.read_bytes())
         sequence, rest = path.name.split("-", 1)
-        head["sequence"] += 1
+        head["sequence"] += 100  # ahead of any merge that is being committed
         head["name"] = f"{head['sequence']:0{len(sequence)}}-{rest}"
         path.with_name(head["name"]).write_text(json.dumps(head))
         self.append()

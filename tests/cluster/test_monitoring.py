@@ -39,6 +39,7 @@ from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
 from tests.fakes.webhook import Webhook
+from tests.tiered_topics import TieredTopic, archive_settings
 from tests.waiting import wait_until
 
 CLUSTER_ID = "watched"
@@ -72,7 +73,11 @@ class Watched:
             brokers=2,
             coordinators=1,
             cluster_id=CLUSTER_ID,
-            config={"replica.lag.time.max.ms": 2000, "offsets.topic.num.partitions": 1},
+            config={
+                "replica.lag.time.max.ms": 2000,
+                "offsets.topic.num.partitions": 1,
+                **archive_settings(folder / "archive"),
+            },
             node_configs={
                 node_id: self.authority.node(
                     CLUSTER_ID, node_id, days=5 if node_id == COORDINATOR_ID else None
@@ -172,6 +177,19 @@ def check_panels(prometheus: Prometheus, admin: Admin) -> None:
         assert time.monotonic() < deadline_s, f"no data: {list(empty)}"
 
 
+def break_archive(prometheus: Prometheus, topic: TieredTopic, folder: Path) -> set[str]:
+    """Cause each fault of the archive, and return the alerts. Deleting the topic clears them."""
+    markers = folder / CLUSTER_ID / "markers"
+    hidden = markers.rename(folder / "hidden")
+    topic.append()
+    seen = prometheus.wait_firing("ArchiveUnusable", "ArchiveBacklog")
+    hidden.rename(markers)
+    topic.wait_until_evicted()
+    topic.contradict()
+    topic.lose_objects()
+    return seen | prometheus.wait_firing("ArchiveStopped", "ArchiveObjectLost")
+
+
 def wait_overview(viewer: Viewer, health: str, *down: str) -> None:
     """Wait until the overview shows this health, and exactly these nodes as down."""
     wait_until(
@@ -226,7 +244,11 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         wait_overview(viewer, "No metrics", "Unknown")
         cluster.start()
         with Admin.from_config(watched.client) as admin:
-            settings = {"min.insync.replicas": "2", "flush.mode": "page_cache"}
+            settings = {
+                "min.insync.replicas": "2",
+                "flush.mode": "page_cache",
+                "seal.enable": "false",
+            }
             admin.create_topics([NewTopic(TOPIC, 2, 2, settings)])
             admin.create_topics([NewTopic(TRANSACTIONAL_TOPIC, 1, 2, {"min.insync.replicas": "2"})])
             with pytest.raises(MillstreamError):
@@ -235,11 +257,13 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             admin.create_alert(AlertRule("lines", [TOPIC], above=0), webhook=webhook.url)
             admin.create_topics([NewTopic("deleted", 1, 2)])
             admin.create_alert(AlertRule("orphan", ["deleted"], above=0))
+            tiered = TieredTopic(admin, watched.client, "tiered")
             with watched.traffic(), watched.transaction():
                 check_panels(prometheus, admin)
                 seen |= prometheus.wait_firing("TransactionOpen")
+            seen |= break_archive(prometheus, tiered, tmp_path / "archive")
             admin.create_topics([NewTopic("single", 1, 1)])
-            admin.delete_topics(["deleted"])
+            admin.delete_topics(["deleted", tiered.name])
             seen |= prometheus.wait_firing(
                 "LowRedundancy", "AlertRuleFailing", "AlertDeliveryFailing"
             )

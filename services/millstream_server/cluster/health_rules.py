@@ -341,7 +341,7 @@ def _disk_use(disk: DiskFacts) -> str:
 def _disk_remedy(disk: DiskFacts) -> str:
     if disk.awaits_uploads:
         return (
-            "records stay on the disk until they are archived, so get the uploads going again "
+            "records stay on the disk until they are archived, so repair or resume the uploads "
             "(`millstream topic list` shows them), or add disk space"
         )
     limit = (

@@ -43,6 +43,12 @@ def run_node(
         )
     for problem in permission_warnings(config):
         _log.warning("check the security settings", problem=problem)
+    has_archive = config.archive_url and "broker" in config.process_roles
+    if has_archive and "log_retention_ms" not in config.model_fields_set:
+        _log.warning(
+            "the default retention of 7 days also deletes archived records",
+            action="set log.retention.ms, such as 31536000000 for a year or -1 for no limit",
+        )
     keep_big_blocks_on_the_heap()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_run(config, on_ready, on_stopping, version_wait_s))

@@ -23,6 +23,7 @@ from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.kafka_admin import KafkaAdmin
+from tests.tiered_topics import archive_settings
 from tests.waiting import wait_until
 from tools.generators.reference.markdown import NOTE, table
 
@@ -98,16 +99,25 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def hold_a_transaction(folder: Path) -> tuple[str, str]:
-    """Return the role and the metrics of a broker with an open transaction and an alert rule. The
-    other cluster stays at an old metadata version, so it has neither."""
-    settings = {"offsets.topic.num.partitions": 1, "alerts.interval.ms": 200}
+    """Return the role and the metrics of a broker with an open transaction, an alert rule and an
+    archive. The other cluster stays at an old metadata version, so it has none of them."""
+    settings = {
+        "offsets.topic.num.partitions": 1,
+        "alerts.interval.ms": 200,
+        **archive_settings(folder / "archive"),
+    }
     with LocalCluster.create(
         folder / "transactions", metadata=1, brokers=1, coordinators=1, config=settings
     ) as cluster:
         cluster.start()
         servers = cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers) as admin:
-            admin.create_topics([NewTopic("logs", 1), NewTopic("empty", 1)])
+            admin.create_topics(
+                [
+                    NewTopic("logs", 1),
+                    NewTopic("empty", 1, configs={"remote.storage.enable": "true"}),
+                ]
+            )
             unused = AlertDestination("unused", "webhook", f"http://{servers}")
             admin.apply_alerts([AlertRule("lines", ["empty"], above=0)], [unused])
         with (
@@ -116,6 +126,7 @@ def hold_a_transaction(folder: Path) -> tuple[str, str]:
         ):
             producer.send_and_wait("logs", b"line")
             port = cluster.node("broker-1").admin_port
+            wait_until(lambda: "archive_size_bytes{" in scrape(port), "the archive's size")
             return "broker", wait_until(
                 lambda: "alert_value{" in (text := scrape(port)) and text, "the rule's value"
             )

@@ -21,10 +21,8 @@ def is_tiered(image: Image, topic: TopicState) -> bool:
     """Return True if a topic uses the archive, or still has records in it."""
     if not tiering.was_ever_tiered(topic.configs):
         return False
-    pointers = (image.archive.pointer(topic.topic_id, part.number) for part in topic.partitions)
-    return tiering.is_tiered(topic.configs) or any(
-        pointer and pointer.segment_count for pointer in pointers
-    )
+    has_records = image.archive.has_segments(topic.topic_id, len(topic.partitions))
+    return has_records or tiering.is_tiered(topic.configs)
 
 
 def has_tiered_topics(image: Image) -> bool:

@@ -49,3 +49,9 @@ def test_sealing_that_makes_no_progress_is_reported():
         "SEALING_STUCK",
         "on broker 1, sealing is stuck",
     )
+
+
+def test_a_disk_that_awaits_uploads_gets_no_advice_that_deletes_archived_records():
+    [finding] = findings(FILLING._replace(awaits_uploads=True))
+    assert "until they are archived" in finding.text
+    assert "trim" not in finding.text

@@ -1,0 +1,81 @@
+"""The health findings about the archive."""
+
+import pytest
+from msgspec.structs import replace
+
+from millstream_metadata.image import Image, TopicState
+from millstream_metadata.metadata_version import ARCHIVE_VERSION
+from millstream_metadata.topics import tiering
+from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
+from millstream_server.broker.monitoring.archive_health import archive_findings
+
+TIERED = tiering.marked({"remote.storage.enable": "true"})
+IMAGE = Image(
+    metadata_version=ARCHIVE_VERSION,
+    topics={
+        name.encode(): TopicState(name, name.encode(), False, TIERED, ())
+        for name in ("logs", "hidden")
+    },
+)
+NO_ARCHIVE = ArchiveReport()
+
+
+def report(url="file:///a", **fields):
+    return ArchiveReport(url=url, **fields)
+
+
+def fault(topic, **fields):
+    return ArchiveFault(topic_id=topic.encode(), reason=f"a cause in {topic}", **fields)
+
+
+def findings(*reports, image=IMAGE):
+    found = archive_findings(image, dict(enumerate(reports, 1)), lambda topic: topic != "hidden")
+    assert all(finding.advisory for finding in found)
+    return {finding.code.removeprefix("ARCHIVE_"): finding.text for finding in found}
+
+
+def test_neither_a_pause_nor_a_cluster_without_an_archive_is_a_problem():
+    assert not findings(report(paused=[fault("logs")]), report())
+    assert not findings(NO_ARCHIVE, image=replace(IMAGE, topics={}))
+
+
+def test_brokers_without_the_url_are_named_even_if_all_lack_it():
+    text = findings(report(), NO_ARCHIVE)["NOT_CONFIGURED"]
+    assert text.startswith("broker 2 is running without archive.url")
+    assert "set it to file:///a" in text
+    assert "brokers 1 and 2" in findings(NO_ARCHIVE, NO_ARCHIVE)["NOT_CONFIGURED"]
+
+
+def test_different_urls_are_reported_although_each_is_usable():
+    assert findings(report(), report("file:///copy"), report())["MISMATCH"].startswith(
+        "brokers 1 and 3 are using file:///a, and broker 2 is using file:///copy"
+    )
+
+
+def test_an_unfinished_upgrade_is_reported_instead_of_the_old_brokers():
+    image = Image(metadata_version=ARCHIVE_VERSION - 1)
+    assert findings(report(), NO_ARCHIVE, image=image).keys() == {"AWAITS_UPGRADE"}
+
+
+def test_an_outage_gives_its_cause_once_and_sums_up_the_backlog():
+    faults = [fault("logs", partition=n, backlog_bytes=10**6, lag_ms=n * 60_000) for n in (1, 2)]
+    reports = [report(problem="down", behind=[behind], cleanup_fails=True) for behind in faults]
+    assert findings(*reports) == {
+        "UNUSABLE": "brokers 1 and 2 are unable to use the archive: down",
+        "BACKLOG": "the archive's backlog for 2 partitions (logs:1, logs:2) is 2.0 MB, and 2m "
+        "old: uploads continue once the archive is usable",
+    }
+
+
+def test_a_failing_cleanup_of_a_usable_archive_is_reported():
+    assert findings(report(cleanup_fails=True)).keys() == {"CLEANUP_FAILING"}
+
+
+@pytest.mark.parametrize("kind", ["behind", "stopped", "unreadable"])
+@pytest.mark.parametrize("topics", [["hidden"], ["hidden", "logs"]])
+def test_partitions_count_once_and_a_hidden_topic_is_never_named(kind, topics):
+    reported = report(**{kind: [fault(topic) for topic in (*topics, "deleted")]})
+    (text,) = findings(reported, reported).values()
+    assert f"{len(topics)} partition" in text
+    assert "hidden" not in text
+    assert ("a cause in logs" in text) == ("logs" in topics)
