@@ -29,8 +29,8 @@ def open_store(
     if location.scheme == "file":
         return FolderStore(url, location.path, timeout_ms)
     # A folder does not need obstore's memory.
-    from millstream_server.archive.store.cloud.bucket import BucketStore
-    from millstream_server.archive.store.cloud.options import client_config, secrets_in
+    from millstream_server.archive.store.bucket import BucketStore
+    from millstream_server.archive.store.bucket_options import client_config, secrets_in
 
     try:
         config = client_config(location.scheme, endpoint, region, environment)

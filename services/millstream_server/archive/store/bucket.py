@@ -10,8 +10,8 @@ from functools import partial
 from obstore.exceptions import BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
-from millstream_server.archive.store.cloud.diagnosis import diagnose, redacted
-from millstream_server.archive.store.cloud.digests import PartDigests
+from millstream_server.archive.store.diagnosis import diagnose, redacted
+from millstream_server.archive.store.digests import PartDigests
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S, Listed, ObjectStore
 from millstream_server.archive.store.location import Location

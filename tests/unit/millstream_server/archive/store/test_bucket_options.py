@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.archive.store.cloud.options import client_config
+from millstream_server.archive.store.bucket_options import client_config
 from millstream_server.archive.store.errors import StoreError
 
 KEYS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "Hunter2\n"}

@@ -89,7 +89,7 @@ def _profile(environment: Mapping[str, str]) -> dict[str, str]:
     if not selected and _first(environment, "AWS_WEB_IDENTITY_TOKEN_FILE"):
         return {}
     name, home = selected or "default", environment.get("HOME")
-    profile = {}
+    profile: dict[str, str] = {}
     for variable, file in (
         ("AWS_CONFIG_FILE", "config"),
         ("AWS_SHARED_CREDENTIALS_FILE", "credentials"),

@@ -1,1 +1,0 @@
-"""Buckets in S3, Google Cloud Storage and Azure Blob Storage, through obstore."""
