@@ -14,6 +14,7 @@ from msgspec.structs import astuple
 
 from millstream.record import CODEC_NAMES, BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS
+from millstream_server.archive.manifests.names import Stem
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -25,6 +26,7 @@ from millstream_server.cli.invocation.output import Column, Progress, Table
 from millstream_server.cli.records.record_columns import columns_of
 from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
+from millstream_server.cli.segments.evicted import evicted_offsets
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
 from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of, without_outline
@@ -103,17 +105,32 @@ def dump(
     --records, the output includes the records of open and aborted transactions. The codec `parquet`
     marks a batch of a sealed segment, whose records are in the Parquet file.
     """
+    paths = expand(files)
+    _report_evicted(invocation, files, paths)
     if records:
-        _dump_records(invocation, expand(files), record_format, limit)
+        _dump_records(invocation, paths, record_format, limit)
         return
     rows: list[dict[str, Any]] = []
-    for path in expand(files):
+    for path in paths:
         with mapped(path) as data:
             for batch in inspect_segment(data, decode=False, gaps_allowed=True):
                 if limit and len(rows) >= limit:
                     break
                 rows.append({"file": path, **batch_object(batch)})
     invocation.output.show(rows, Table(_DUMP_COLUMNS, rows, empty="No batches."))
+
+
+def _report_evicted(
+    invocation: Invocation, files: Sequence[str], paths: Sequence[str]
+) -> dict[str, int]:
+    """Name the offsets that the given folders lack, and return their logs' local start offsets."""
+    evicted = evicted_offsets(paths) if any(map(os.path.isdir, files)) else {}
+    for folder, offsets in evicted.items():
+        invocation.output.note(
+            f"{folder}: offsets {offsets[0]} to {offsets[-1]} are only in the archive, and were "
+            "not read"
+        )
+    return {os.path.abspath(folder): offsets.stop for folder, offsets in evicted.items()}
 
 
 def _dump_records(
@@ -163,6 +180,7 @@ def verify(
     """
     output = invocation.output
     paths = expand(files)
+    local_starts = _report_evicted(invocation, files, paths)
     rows = []
     total = sum(map(_disk_bytes, paths))
     with output.progress("verifying", total, "bytes") as progress:
@@ -180,7 +198,7 @@ def verify(
             else:
                 rows.append(_lost_outline(path))
     if not compacted and all(map(os.path.isdir, files)):
-        _note_gaps(rows)
+        _note_gaps([row for row in rows if not _is_archived(row["file"])], local_starts)
     output.show(rows, Table(_VERIFY_COLUMNS, rows))
     for row in rows:
         if row.get("needsRefresh"):
@@ -282,9 +300,9 @@ def _lost_outline(parquet_path: str) -> dict[str, Any]:
     }
 
 
-def _note_gaps(rows: Sequence[dict[str, Any]]) -> None:
+def _note_gaps(rows: Sequence[dict[str, Any]], local_starts: dict[str, int]) -> None:
     """Add a problem to each segment of a log's folder whose predecessor is missing."""
-    ends: dict[str, int] = {}
+    ends = dict(local_starts)
     for row in sorted(rows, key=itemgetter("file")):
         folder = os.path.dirname(os.path.abspath(row["file"]))
         base, _ = _offsets_in_name(row["file"])
@@ -297,9 +315,19 @@ def _note_gaps(rows: Sequence[dict[str, Any]]) -> None:
             row["problemCount"], row["problems"] = 1, [problem]
 
 
+def _has_segment_name(path: str) -> bool:
+    is_local = path.endswith(_SEGMENT_SUFFIXES) and offset_in_name(path) is not None
+    return is_local or _is_archived(path)
+
+
+def _is_archived(path: str) -> bool:
+    """Return True if a file has the name of an outline in an archive."""
+    return path.endswith(OUTLINE_SUFFIX) and Stem.parse(path) is not None
+
+
 def _is_outline(path: str) -> bool:
     """Return True if a file has the name of an outline, or is an outline that was renamed."""
-    if path.endswith(_SEGMENT_SUFFIXES) and offset_in_name(path) is not None:
+    if _has_segment_name(path):
         return path.endswith(OUTLINE_SUFFIX)
     with mapped(path) as data:
         headers = (batch.header for batch in inspect_segment(data, decode=False))
@@ -374,7 +402,7 @@ def expand(files: Sequence[str]) -> list[str]:
             os.path.join(folder, name)
             for folder, _, names in os.walk(path, onerror=_raise_unreadable)
             for name in names
-            if name.endswith(_SEGMENT_SUFFIXES) and offset_in_name(name) is not None
+            if _has_segment_name(name)
         ]
         if not found:
             raise CommandError(f"{path} contains no segment files, such as {_FIRST_SEGMENT}")

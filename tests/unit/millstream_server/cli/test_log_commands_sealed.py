@@ -3,9 +3,11 @@
 import json
 import sys
 from pathlib import Path
+from random import Random
 
 import pytest
 
+from millstream_server.archive.manifests.names import Stem
 from millstream_server.cli.main import main
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.compacting import keyed_batch
@@ -134,3 +136,28 @@ def test_without_pyarrow_only_the_batches_can_be_shown(run, log, monkeypatch):
         code, _, notes = run(*command, log.path)
         assert code == 1
         assert "pip install 'millstream[arrow]'" in notes
+
+
+def test_evicted_offsets_are_named_and_differ_from_a_missing_segment(run, log):
+    log.retention.evict_before(6)
+    note = f"{log.path}: offsets 0 to 5 are only in the archive"
+    for command in (RECORDS, ["verify"]):
+        code, _, notes = run(*command, log.path)
+        assert code == 0
+        assert note in notes
+    log.sealer.roll()
+    Path(log.segments.all[0].store.path).unlink()
+    code, _, notes = run("verify", log.path)
+    assert code == 1
+    assert "for offsets 6 to 6, is missing" in notes
+
+
+def test_a_folder_of_an_archive_is_read_and_verified(run, paths, tmp_path):
+    (folder := tmp_path / "partition=0").mkdir()
+    stem = Stem.new(1, 1, Random(1))
+    for path in map(Path, (paths.outline, paths.parquet, paths.index)):
+        (folder / f"{stem}{path.suffix}").write_bytes(path.read_bytes())
+    assert run(*RECORDS, str(folder)) == (0, "0=a 1=b 2=c 3=aborted 5=d ", "")
+    assert run("verify", str(folder))[0] == 0
+    zero_some_bytes(folder / f"{stem}.parquet")
+    assert run("verify", str(folder))[0] == 1
