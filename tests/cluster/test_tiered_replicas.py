@@ -118,8 +118,8 @@ def test_a_sole_replica_loses_nothing_if_its_lost_files_are_archived(cluster):
             values = topic.write(producer, "archived")
 
         def archived_end():
-            [usage] = topic.admin.describe_topic_usage([topic.name], partitions=True).topics
-            return usage.partitions[0].archive.end_offset
+            [usage] = topic.admin.describe_topic_usage([topic.name], include_partitions=True).topics
+            return usage.partitions[0].archive_end_offset
 
         wait_until(lambda: archived_end() == len(values), pause_s=0.1)
         node = cluster.node_by_id(topic.state().leader_id)

@@ -31,10 +31,12 @@ class Eviction:
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self._context = replicas.context
+        #: Returns True until the files that were last evicted for space have left the trash.
+        self.is_freeing = self._context.directory.trash.watch_due()
 
     async def turn(self, *, is_freeing: bool) -> None:
-        """Evict the segments that are due. ``is_freeing`` means that the trash had files when the
-        free space was read, so that an eviction for lack of space could be needless."""
+        """Evict the segments that are due. ``is_freeing`` is the result of that function before
+        the free space was read, so that the same shortage is not resolved twice."""
         context = self._context
         pointers = context.cluster.image.archive.pointers
         archived = [replica for key, replica in self._replicas.by_key.items() if key in pointers]
@@ -42,7 +44,7 @@ class Eviction:
             await self._follow_start(replica)
         await asyncio.gather(*map(self._retain, filter(self._may_be_due, archived)))
         excess_bytes = self._bytes_above_limit()
-        if not (is_freeing or context.directory.trash.has_due):
+        if not is_freeing:
             wanted_bytes = round(_FREE_FACTOR * tight_below_bytes(context.disk.total_bytes))
             excess_bytes = max(excess_bytes, wanted_bytes - context.disk.free_bytes)
         if excess_bytes > 0:
@@ -86,6 +88,9 @@ class Eviction:
         context, now_ms = self._context, self._context.clock.wall_ms()
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
 
+        if not by_key:
+            return
+
         async def describe(replica: Replica) -> list[LogPart]:
             end = evictable_end(context, replica)
             job = partial(replica.log.retention.evictable_parts, end, now_ms)
@@ -101,6 +106,8 @@ class Eviction:
         await asyncio.gather(
             *starmap(evict, limit_plan.plan_evictions(parts, excess_bytes).items())
         )
+        if not self.is_freeing():
+            self.is_freeing = context.directory.trash.watch_due()
 
     async def _evict(self, replica: Replica, evict: Callable[[int], int]) -> None:
         """Call ``evict`` on the writer thread, with the offset up to which the log is archived."""

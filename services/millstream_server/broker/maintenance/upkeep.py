@@ -66,7 +66,7 @@ class Upkeep:
         now_ms = context.clock.monotonic_ms()
         context.writer.maintain(now_ms)
         self._reconciler.try_again()
-        is_freeing = context.directory.trash.has_due
+        is_freeing = self._eviction.is_freeing()
         self._metrics.disk_usage = await context.disk.read_usage(self._thread)
         due = now_ms - self._retained_ms >= context.config.retention_interval_ms
         soon = context.directory.retention_due

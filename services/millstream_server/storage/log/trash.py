@@ -6,7 +6,7 @@ truncated in steps, and the caller of ``free_some`` pauses between the steps.
 """
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from threading import Lock
 
 from millstream_server.runtime.system.interfaces import Clock, Files
@@ -49,6 +49,17 @@ class Trash:
     def has_due(self) -> bool:
         """True if paths are due for removal, so that disk space will be freed soon."""
         return bool(self._due)
+
+    def watch_due(self) -> Callable[[], bool]:
+        """Return a function that is true until the paths that are due now have been removed."""
+        with self._lock:
+            last = self._due[-1] if self._due else None
+
+        def is_due() -> bool:
+            with self._lock:
+                return last in self._due
+
+        return is_due
 
     def free_some(self, appended_bytes_per_s: float = 0) -> bool:
         """Remove a limited amount of the data that is due, and return True if more is due.

@@ -140,6 +140,17 @@ async def test_a_nearly_full_disk_evicts_the_oldest_segments(start, metadata):
     assert offsets(node) == (0, 0, 30)
 
 
+async def test_a_trash_that_is_never_empty_does_not_prevent_eviction(start, metadata, monkeypatch):
+    node = await start(disk_bytes=4 * MB)
+    await create(node)
+    trash = node.app.directory.trash
+    monkeypatch.setattr(trash, "free_some", lambda _: False)
+    trash.take([f"{node.app.directory.path}/other.deleted"])
+    await write(node, 35)
+    commit(metadata, 34)
+    await until_offsets(node, 0, 3, 35)
+
+
 async def test_a_new_replica_replicates_only_the_local_part_and_can_lead(start, metadata):
     leader = await start()
     await create(leader, AT_ONCE, (1, 2))
