@@ -68,7 +68,9 @@ def test_a_replaced_broker_replicates_the_local_part_and_serves_the_whole_log(cl
         node = cluster.node_by_id(topic.state().leader_id)
         cluster.kill(node.name)
         shutil.rmtree(node.folder / "data")
+        wait_until(lambda: node.node_id not in topic.state().in_sync_replica_ids, pause_s=0.1)
         cluster.restart(node.name)
+        wait_until(lambda: node.node_id in topic.state().in_sync_replica_ids, pause_s=0.1)
         topic.move_to(node.node_id)
         assert local_start(topic, node.node_id) == archived_end
         assert "only in the archive" in node.log_path.read_text()
