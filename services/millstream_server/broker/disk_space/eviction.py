@@ -64,10 +64,8 @@ class Eviction:
         return self._can_evict(replica) and replica.log.retention.may_exceed_locally(now_ms)
 
     def _can_evict(self, replica: Replica) -> bool:
-        segments = replica.log.segments.all
-        return len(segments) > 1 and segments[1].base_offset <= evictable_end(
-            self._context, replica
-        )
+        segments, end = replica.log.segments.all, evictable_end(self._context, replica)
+        return len(segments) > 1 and segments[1].base_offset <= end
 
     async def _retain(self, replica: Replica) -> None:
         now_ms, lasting = self._context.clock.wall_ms(), lasting_bytes(self._context, replica)
@@ -87,7 +85,6 @@ class Eviction:
     async def _free(self, replicas: list[Replica], excess_bytes: int) -> None:
         context, now_ms = self._context, self._context.clock.wall_ms()
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
-
         if not by_key:
             return
 
@@ -100,12 +97,9 @@ class Eviction:
             retention = by_key[key].log.retention
             await self._evict(by_key[key], lambda end: retention.evict_before(min(end, offset)))
 
-        parts = dict(
-            zip(by_key, await asyncio.gather(*map(describe, by_key.values())), strict=True)
-        )
-        await asyncio.gather(
-            *starmap(evict, limit_plan.plan_evictions(parts, excess_bytes).items())
-        )
+        parts = await asyncio.gather(*map(describe, by_key.values()))
+        starts = limit_plan.plan_evictions(dict(zip(by_key, parts, strict=True)), excess_bytes)
+        await asyncio.gather(*starmap(evict, starts.items()))
         if not self.is_freeing():
             self.is_freeing = context.directory.trash.watch_due()
 

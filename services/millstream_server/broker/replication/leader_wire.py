@@ -48,7 +48,7 @@ def push_entry(
     high_watermark: int,
     log_start_offset: int,
     producers: bytes = b"",
-    archived_end_offset: int | None = None,
+    archived_end_offset: int = 0,
 ) -> tuple[bytes, ...]:
     """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(

@@ -106,7 +106,7 @@ class FollowerCursor(PushedPartition):
         producers = self._producers() if self.is_new else b""
         progress = self.take_progress()
         is_behind = transfer.next_offset < replica.state.high_watermark
-        archived = archived_end(self._pushes.context, replica) if is_behind else None
+        archived = archived_end(self._pushes.context, replica) if is_behind else 0
         entry = push_entry(
             self.key, transfer, previous_epoch, run.data, *progress, producers, archived
         )
