@@ -1,6 +1,6 @@
 """Snapshots of the data and the public surface of each release, in ``released/<name>/``::
 
-    data.tgz        the data folder of an embedded node, written by the release
+    data.tgz        the data folder of an embedded node and any archive, written by the release
     stored.json.gz  the contents that must be readable from that folder
     surface.json    the names and options that programs and scripts could rely on
 
@@ -24,6 +24,7 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_alerts import store_alerts, store_rules
+from tests.compatibility.stored_archive import archive_settings, store_archive
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
@@ -38,7 +39,7 @@ RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
 
 
 def unpack(name: str, folder: Path) -> None:
-    """Extract the data folder of a release to ``folder/data``."""
+    """Extract the data folder of a release to ``folder/data``, and any archive beside it."""
     folder.mkdir(parents=True)
     with tarfile.open(RELEASED / name / "data.tgz") as packed:
         if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
@@ -72,6 +73,7 @@ def store_membership(address: str) -> None:
 
 def keep(name: str, working: Path) -> None:
     """Save a snapshot of this tree under a new name."""
+    (working / "archive").mkdir(parents=True)
     ports = ReservedPorts()
     port = ports.take()
     node = EmbeddedNode(
@@ -83,6 +85,9 @@ def keep(name: str, working: Path) -> None:
         log_seal_ms=100,
         log_seal_niceness=0,
         raft_snapshot_entries=40,
+        log_retention_check_interval_ms=1000,
+        archive_upload_ms=100,
+        **archive_settings(working),
     )
     node.start()
     try:
@@ -93,6 +98,7 @@ def keep(name: str, working: Path) -> None:
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_sealed(node.address, stored)
+        store_archive(node.address, working, stored)
         store_security(node.address, stored)
         store_alerts(node.address, stored)
         stored["remembers_retention"] = True
@@ -108,6 +114,7 @@ def keep(name: str, working: Path) -> None:
     folder.mkdir(parents=True)
     with tarfile.open(folder / "data.tgz", "w:gz") as packed:
         packed.add(working / "data", "data")
+        packed.add(working / "archive", "archive")
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
     if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
         surface = json.dumps(describe(), indent=0, sort_keys=True)

@@ -19,6 +19,7 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_alerts import check_alerts
+from tests.compatibility.stored_archive import archive_settings, check_archive
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
@@ -120,6 +121,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         log_retention_ms=1 if stored.get("remembers_retention") else -1,
         authentication_mode=mode,
         transactional_id_expiration_ms=CENTURY_MS,
+        **archive_settings(tmp_path / "node"),
     )
     node.start()
     try:
@@ -150,6 +152,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_transactions(node.address, node.kafka_bootstrap, transactions)
         if sealed := stored.get("sealed"):
             check_sealed(node.address, sealed)
+        if lines := stored.get("archived_lines"):
+            check_archive(node.address, tmp_path / "node", lines)
         if classic := stored.get("classic"):
             assert assignment_of(node.kafka_bootstrap, classic) == classic["assignment"]
         with Producer(bootstrap_servers=node.address) as producer:
@@ -170,6 +174,7 @@ def test_the_data_of_a_release_can_be_sealed_and_read_back_whole(name: str, tmp_
         log_seal_ms=100,
         log_seal_niceness=0,
         transactional_id_expiration_ms=CENTURY_MS,
+        **archive_settings(tmp_path / "node"),
     )
     node.start()
     try:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from millstream_server.archive.store.opening import open_store
+from tests.compatibility.release import NAMES, stored_by, unpack
 from tests.fakes.manifests import FOLDER
 from tests.programs import installed, quick_jvm_environment
 from tests.sql.archives import write_eventful_topic, write_new_topic
@@ -53,6 +54,11 @@ async def archives(s3_bucket, tmp_path) -> dict[str, list[tuple]]:
         for store in (open_store((tmp_path / name).as_uri()), s3_bucket.open(name)):
             rows[f"{store.url}/{FOLDER.root}"] = await write(store)
             await store.close()
+    for name in NAMES:  # Real brokers wrote these archives.
+        if lines := stored_by(name).get("archived_lines"):
+            unpack(name, tmp_path / name)
+            (topics,) = (tmp_path / name).glob("archive/*/*/topics")
+            rows[topics.parent.as_uri()] = [(0, *row) for row in enumerate(lines)]
     return rows
 
 

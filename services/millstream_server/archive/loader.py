@@ -94,7 +94,8 @@ class ManifestLoader:
         """Yield the segments that overlap a range of offsets, in order. ``where`` filters both
         segments and pages, such as by time, and a page that it rejects is not downloaded."""
         end = head.end_offset if end_offset is None else end_offset
-        for span in filter(where, _between(head.spans, start_offset, end)):
+        spans: Iterator[PageRef | ArchivedSegment] = _between(head.spans, start_offset, end)
+        for span in filter(where, spans):
             if isinstance(span, PageRef):
                 page = await self.page(folder, span)
                 for segment in filter(where, _between(page, start_offset, end)):
