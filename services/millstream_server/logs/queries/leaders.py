@@ -21,7 +21,7 @@ _FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_
 _RETRY_S = 0.05
 _RANGES_TIMEOUT_S = 2.0
 # After a leader has failed to reach the archive, a search skips its archived chunks for this long,
-# instead of waiting for each of them. Standing queries schedule their own retries.
+# instead of waiting for each of them. Alerts schedule their own retries.
 _OUTAGE_MS = 30_000
 
 
@@ -96,12 +96,12 @@ class Leaders:
         self, partition: PartitionRange, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
         leader, now_ms = self._leader(partition), self._context.clock.monotonic_ms
-        if request.is_archived and not request.standing and leader in self._outages:
+        if request.is_archived and leader in self._outages:
             until_ms, failure = self._outages[leader]
             if now_ms() < until_ms:
                 return pb.SearchSpanResponse(archive_failure=failure)
         response = await self._search_at(leader, request)
-        if response.archive_failure:
+        if response.archive_failure and not (request.standing or request.is_urgent):
             self._outages[leader] = now_ms() + _OUTAGE_MS, response.archive_failure
         return response
 
