@@ -94,8 +94,9 @@ class ManifestLoader:
         """Yield the segments that overlap a range of offsets, in order. ``where`` filters both
         segments and pages, such as by time, and a page that it rejects is not downloaded."""
         end = head.end_offset if end_offset is None else end_offset
-        spans: Iterator[PageRef | ArchivedSegment] = _between(head.spans, start_offset, end)
-        for span in filter(where, spans):
+        for span in _between(head.spans, start_offset, end):
+            if where is not None and not where(span):
+                continue
             if isinstance(span, PageRef):
                 page = await self.page(folder, span)
                 for segment in filter(where, _between(page, start_offset, end)):
