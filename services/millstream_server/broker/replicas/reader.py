@@ -228,7 +228,8 @@ class Reader:
         if (
             count
             and offset > log.start_offset
-            and log.producers.has_marker_from(offset)
+            # The producers of archived markers may have expired.
+            and (log.producers.has_marker_from(offset) or offset < log.local_start_offset)
             and self.readable_bytes(replica, isolation, offset) < _COUNTED_BYTES_MAX
         ):
             job = partial(self._count_back, replica, isolation, count, latest_offset)

@@ -152,13 +152,31 @@ class ArchiveAccess:
                 if error.cause in _LOST:
                     # An unmounted share lacks every object, but has lost none.
                     await self.wait(self._archive.confirm())
+                    end_offset = await self._end_of_loss(log.key, offset)
                     cluster = self._context.cluster
                     if cluster.in_session() and cluster.image.archive.pointer(*log.key) == pointer:
-                        self.problems.report(LostObject(log.key, offset, str(error)))
-                        raise LostObjectError(f"{failure}: {error}") from error
+                        self.problems.report(LostObject(log.key, offset, str(error), end_offset))
+                        raise LostObjectError(
+                            f"{failure}: {error}; the next segment begins at offset {end_offset}"
+                        ) from error
                 raise
         except StoreError as error:
             raise StorageError(f"{failure}: {error}") from error
+
+    async def _end_of_loss(self, key: LogKey, offset: int) -> int:
+        """Return the end of the segment at an offset, or of the page or manifest that is lost."""
+        pointer = self._context.cluster.image.archive.pointer(*key)
+        end_offset = offset if pointer is None else pointer.end_offset
+        try:
+            folder, head = await self.head(key, offset + 1)
+            ends = (span.end_offset for span in head.spans if span.end_offset > offset)
+            end_offset = next(ends, end_offset)
+            if segment := await self.wait(self.manifests.segment_at(folder, head, offset)):
+                return segment.end_offset
+        except StoreError as error:
+            if error.cause not in _LOST:
+                raise
+        return end_offset
 
 
 def not_archived(offset: int) -> StorageError:

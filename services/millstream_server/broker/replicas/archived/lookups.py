@@ -10,6 +10,7 @@ from millstream_server.broker.replicas.archived.access import ArchiveAccess, not
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.storage.log.chunks import timestamp_by_type
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset, NewestSearch, find_in_frames
 from millstream_server.storage.model.errors import StorageError
@@ -104,6 +105,4 @@ class ArchivedLookups:
 
 def _newest_ms(log: Log, span: Span | ArchivePointer) -> int:
     """Return an upper bound for the timestamps of some records."""
-    if log.config.was_retyped:
-        return max(span.append_timestamp_ms, span.max_timestamp_ms)
-    return span.append_timestamp_ms if log.config.log_append_time else span.max_timestamp_ms
+    return timestamp_by_type(log.config, span.max_timestamp_ms, span.append_timestamp_ms)

@@ -27,6 +27,8 @@ class LostObject(Struct, frozen=True):
     key: LogKey
     offset: int
     message: str
+    # The offset after the affected records.
+    end_offset: int
 
 
 class _Watched(Struct):
