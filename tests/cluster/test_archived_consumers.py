@@ -68,7 +68,7 @@ def look_up(kafka, topic, timestamp):
 @pytest.fixture(scope="module")
 def unread(native, kafka):
     """Topics with the committed records of their first partitions, as they were read before their
-    eviction. Both partitions end with a local record. Each test takes its own topics."""
+    eviction. A local record follows them. Each test takes its own topic."""
     topics = {}
     for _ in range(7):
         write_varied_log(native.bootstrap, topic := native.topic(2))
@@ -83,7 +83,7 @@ def unread(native, kafka):
     native.admin.alter_configs(dict.fromkeys(topics, paused))
     for topic, records in topics.items():
         records.append(LOCAL._replace(offset=native.end(topic)))
-        native.produce(topic, [LOCAL], partitions=(0, 1))
+        native.produce(topic, [LOCAL])
     return topics
 
 
@@ -138,8 +138,11 @@ def test_a_kafka_consumer_waits_for_the_archive_and_misses_nothing(
     assert client.consume(topic, 31)[-1].value == b"aborted"
 
 
-def test_the_sdk_reads_local_partitions_and_explains_why_it_waits(node, unread, outage, caplog):
+def test_the_sdk_reads_local_partitions_and_explains_why_it_waits(
+    node, native, unread, outage, caplog
+):
     (topic, records), read = unread.popitem(), []
+    native.produce(topic, [LOCAL], partitions=[1])
 
     def has_read(count):
         for polled in consumer.getmany(timeout_ms=50).values():
@@ -158,8 +161,11 @@ def test_the_sdk_reads_local_partitions_and_explains_why_it_waits(node, unread, 
     assert caplog.text.count("cannot be read from the archive") == 1
 
 
-def test_a_kafka_fetch_returns_local_records_without_waiting_for_a_download(kafka, unread, outage):
+def test_a_kafka_fetch_returns_local_records_without_waiting_for_a_download(
+    native, kafka, unread, outage
+):
     requests = Requests(unread.popitem()[0], bytes(16))
+    native.produce(requests.name, [LOCAL], partitions=[1])
     archived, local = results(kafka.call(requests.fetch(0, 0, version=BY_NAME, wait_s=30)))
     assert (archived.error_code, archived.records) == (ErrorCode.none, b"")
     assert b"local" in local.records

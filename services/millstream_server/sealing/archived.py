@@ -59,10 +59,10 @@ def fill_piece(job: FillPieceJob, files: Files, cache: ReadCache | None) -> Fill
         for batch, header in _batches(files, job.outline, job.piece):
             if header.next_offset <= job.offset:
                 continue
-            for rebuilt in filler.batches(batch, header):
+            for rebuilt in filler.batches(batch, header, job.end_offset):
                 frames += (frame_prefix(len(rebuilt)), rebuilt)
                 bytes_left -= len(rebuilt)
-            if bytes_left <= 0:
+            if bytes_left <= 0 or header.next_offset >= job.end_offset:
                 break
     return Filled(b"".join(frames))
 

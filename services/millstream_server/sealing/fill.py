@@ -1,5 +1,6 @@
 """Replaces placeholders with the batches that they stand for, for a reader or for a whole file."""
 
+import sys
 from collections.abc import Iterable
 
 from millstream.record import BatchHeader, iterate_frames, parse_header, verify_batch
@@ -22,12 +23,14 @@ class Filler:
         # The row group that was used last.
         self._current: tuple[int, BatchBuilder] | None = None
 
-    def batches(self, batch: bytes, header: BatchHeader) -> Iterable[bytes]:
-        """Return the batches for a verified batch of the outline. Raises CorruptBatchError and
-        OSError."""
+    def batches(
+        self, batch: bytes, header: BatchHeader, end_offset: int = sys.maxsize
+    ) -> Iterable[bytes]:
+        """Return the batches for a verified batch of the outline. Merged batches stop at
+        ``end_offset``. Raises CorruptBatchError and OSError."""
         if not is_placeholder(header):
             return (batch,)
-        return self._builder(header).batches(header, read_placeholder(batch, header))
+        return self._builder(header).batches(header, read_placeholder(batch, header), end_offset)
 
     def _builder(self, header: BatchHeader) -> BatchBuilder:
         offsets, read = (header.base_offset, header.next_offset), self._sealed.read_cached

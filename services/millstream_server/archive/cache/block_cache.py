@@ -26,7 +26,6 @@ from millstream_server.storage.sealed.cached import (
     CachedRanges,
     Extent,
     Missing,
-    NotCachedError,
     RemoteFile,
 )
 
@@ -71,7 +70,7 @@ class BlockCache:
 
     def __init__(self, folder: CacheFolder, limit_bytes: Callable[[], int]) -> None:
         """``limit_bytes`` returns the current limit, which may depend on the free disk space."""
-        self.folder = folder
+        self._folder = folder
         self._limit_bytes = limit_bytes
         self._by_file: dict[tuple[str, RemoteFile], list[_Entry]] = {}
         # The entries on the disk in the order of eviction, and their size, by ``is_index``.
@@ -156,7 +155,7 @@ class BlockCache:
         if entry.extent is not None and entry in self._stored[entry.is_index]:
             del self._stored[entry.is_index][entry]
             self._sizes[entry.is_index] -= entry.disk_bytes
-            self.folder.remove(entry.extent)
+            self._folder.remove(entry.extent)
 
     async def _download(self, store: RangeSource, entry: _Entry, may_store: bool) -> None:
         file, length = entry.file, entry.end - entry.position
@@ -164,7 +163,7 @@ class BlockCache:
             async with self._slots:
                 if not entry.pins:  # All readers have left while it waited for a slot.
                     return
-                data = await store.get_range(file.key, file.position + entry.position, length)
+                data = await store.get_range(file.key, entry.position, length)
                 self.miss_bytes += length
                 if may_store and self._free(entry.disk_bytes, for_index=entry.is_index):
                     await self._store(entry, data)
@@ -180,7 +179,7 @@ class BlockCache:
     async def _store(self, entry: _Entry, data: memoryview) -> None:
         self._sizes[entry.is_index] += entry.disk_bytes
         with suppress(OSError):  # The logs report a full or failed disk.
-            entry.extent = await self.folder.write(entry.position, data)
+            entry.extent = await self._folder.write(entry.position, data)
             self._stored[entry.is_index][entry] = None
         if entry.extent is None:
             self._sizes[entry.is_index] -= entry.disk_bytes
@@ -211,7 +210,6 @@ class Lease:
         self._loaded: dict[_Entry, None] = {}
         # The job may use these too. They are released before a download, which needs the space.
         self._viewed: dict[_Entry, None] = {}
-        self.downloaded_bytes = 0
 
     def __enter__(self) -> Self:
         return self
@@ -236,11 +234,11 @@ class Lease:
     async def load(self, wanted: Iterable[Missing]) -> None:
         """Pin ranges, and wait until they are downloaded. Raises the errors of the store."""
         self._release(self._viewed)
-        for entry in [entry for missing in wanted for entry in self.prefetch(missing)]:
+        for entry in [entry for missing in wanted for entry in self._begin(missing)]:
             await self._cache.wait_for(entry)
 
-    def prefetch(self, missing: Missing) -> list[_Entry]:
-        """Pin ranges, and begin their downloads. Only ``load`` reports failures."""
+    def _begin(self, missing: Missing) -> list[_Entry]:
+        """Pin ranges, and begin their downloads."""
         cache, url, file = self._cache, self._store.url, missing.file
         if missing.unreadable:
             for entry in tuple(cache.entries(url, file)):
@@ -255,22 +253,9 @@ class Lease:
             for first, last in requests_for((start, end), bounds):
                 entries.append(_Entry(url, file, first, last, missing.is_index))
                 cache.download(self._store, entries[-1], may_store=not missing.unreadable)
-                self.downloaded_bytes += last - first
         for entry in entries:
             _pin(entry, self._loaded)
         return entries
-
-    async def read(
-        self, file: RemoteFile, position: int, length: int, *, is_index: bool = True
-    ) -> bytes:
-        """Read a range in the broker's own process. Raises the errors of the store."""
-        missing = Missing(file, ((position, length),), is_index)
-        while True:
-            await self.load([missing])
-            try:
-                return await self._cache.folder.read(self.view(file), position, length)
-            except NotCachedError as error:
-                missing = error.missing
 
     def _release(self, pinned: dict[_Entry, None]) -> None:
         for entry in pinned:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import cast
 
 from millstream_server.runtime.system.interfaces import Executor, Files, T
-from millstream_server.storage.sealed.cached import CachedFile, CachedRanges, Extent, checksums_of
+from millstream_server.storage.sealed.cached import Extent, checksums_of
 
 
 class CacheFolder:
@@ -31,10 +31,6 @@ class CacheFolder:
         return await self._run(
             partial(self._write, f"{self._path}/{self._written}", position, data)
         )
-
-    async def read(self, cached: CachedRanges, position: int, length: int) -> bytes:
-        """Read a range. Raises NotCachedError."""
-        return await self._run(partial(CachedFile(self._files, cached).read, position, length))
 
     def remove(self, extent: Extent) -> None:
         """Remove an extent's file. If that fails, the next start removes it."""

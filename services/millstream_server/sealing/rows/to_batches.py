@@ -55,8 +55,11 @@ class BatchBuilder:
         self._values = strings_of(rows[schema.VALUE])
         self._headers = headers_of(rows[schema.HEADERS])
 
-    def batches(self, header: BatchHeader, placeholder: Placeholder) -> Iterator[bytes]:
-        """Yield stored batches for exactly the placeholder's offsets. Raises CorruptFileError."""
+    def batches(
+        self, header: BatchHeader, placeholder: Placeholder, end_offset: int
+    ) -> Iterator[bytes]:
+        """Yield stored batches for exactly the placeholder's offsets, except that merged batches
+        stop at ``end_offset``. Raises CorruptFileError."""
         start, end = self._offsets.searchsorted((header.base_offset, header.next_offset)).tolist()
         if end - start != header.record_count:
             raise missing_rows(header.base_offset)
@@ -64,8 +67,10 @@ class BatchBuilder:
         if not (is_joined(header) and placeholder.can_merge):
             yield self._batch(header, start, end)
             return
+        end_offset = min(end_offset, header.next_offset)
+        end = int(self._offsets.searchsorted(end_offset))
         cuts = self._cuts(start, end)
-        offsets = [*self._offsets[cuts].tolist(), header.next_offset]
+        offsets = [*self._offsets[cuts].tolist(), end_offset]
         for (low, high), (base_offset, next_offset), base_ms, max_ms, append_ms in zip(
             pairwise([*cuts.tolist(), end]),
             pairwise(offsets),

@@ -22,11 +22,10 @@ _CHECKSUM_BYTES = 4
 
 
 class RemoteFile(Struct, frozen=True):
-    """An object, or the part of it that begins at ``position``. Ranges are relative to the part."""
+    """An object in a store."""
 
     key: str
     size_bytes: int
-    position: int = 0
 
 
 class Extent(Struct, frozen=True, array_like=True, gc=False):

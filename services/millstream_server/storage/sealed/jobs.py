@@ -137,6 +137,8 @@ class FillPieceJob(Struct, frozen=True, tag=True):
     parquet: CachedRanges
     piece: Piece
     offset: int
+    # The local log's start. After an unclean election, the archive may have other records above it.
+    end_offset: int
     bytes_min: int
 
 

@@ -94,7 +94,8 @@ class Downloads:
         count = min(_PIECES_AHEAD, share_bytes // _CACHE_BYTES_PER_PIECE)
         pieces = segment.pieces_from(offset)[1 : count + 1]
         for piece in pieces:
-            self._begin(log, piece.base_offset)
+            if piece.base_offset < log.local_start_offset:
+                self._begin(log, piece.base_offset)
         if len(pieces) < count:
             self._spawn(self._open_ahead(log, segment.entry.end_offset, count - len(pieces)))
 
@@ -124,8 +125,7 @@ class Downloads:
     def _begin(self, log: Log, offset: int) -> None:
         place = log.key, offset
         if not (
-            offset >= log.local_start_offset
-            or place in self._pending
+            place in self._pending
             or place in self._failures
             or self.ready_segment(*place) is not None
         ):

@@ -91,7 +91,7 @@ class ArchivedLookups:
                 break
             if piece.newest_ms is not None and piece.newest_ms >= timestamp_ms:
                 offset = max(offset, piece.base_offset)
-                frames = await self._segments.fill(segment, offset, sys.maxsize)
+                frames = await self._segments.fill(segment, offset, end_offset, sys.maxsize)
                 by_append = log.config.log_append_time
                 find = partial(find_in_frames, frames, timestamp_ms, offset, by_append)
                 try:

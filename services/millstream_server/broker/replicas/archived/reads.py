@@ -78,13 +78,11 @@ class ArchivedReads:
         if (span := spans.find(name, offset)) is None:
             raise self._unloaded(log, name, offset, bytes_max, is_ahead=False)
         assert isinstance(span, _ArchivedSpan)
-        # The local log serves what it has, but a batch may lie across its start.
-        seam = min(end_offset, log.local_start_offset)
-        frames, next_offset = span.read(offset, bytes_max, seam)
-        if not frames:
-            frames, next_offset = span.read(offset, 1, end_offset)
+        frames, next_offset = span.read(offset, bytes_max, end_offset)
         ahead, is_read = span.next_offset, next_offset == span.next_offset
-        if ahead < seam and spans.claim_read_ahead(span, is_read=is_read):
+        if ahead < min(end_offset, log.local_start_offset) and spans.claim_read_ahead(
+            span, is_read=is_read
+        ):
             raise self._unloaded(log, name, ahead, bytes_max, is_ahead=True)
         if is_read:
             spans.evict_first(span)
@@ -111,8 +109,9 @@ class ArchivedReads:
         segment = downloads.ready_segment(log.key, offset) or await self._segments.open(log, offset)
         if sequential_bytes := self._spans.fill_bytes(log.key, offset):
             downloads.read_ahead(log, segment, offset)
+        seam, bytes_min = max(log.local_start_offset, offset + 1), max(bytes_max, sequential_bytes)
         try:
-            frames = await self._segments.fill(segment, offset, max(bytes_max, sequential_bytes))
+            frames = await self._segments.fill(segment, offset, seam, bytes_min)
         except Exception:
             downloads.discard(log.key, offset)
             raise

@@ -81,11 +81,15 @@ class ArchivedSegments:
         with self._access.lease() as lease:
             await self._access.wait(lease.load(needed))
 
-    async def fill(self, segment: OpenSegment, offset: int, bytes_min: int) -> bytes:
-        """Return framed batches from an offset, up to the end of its piece at most."""
+    async def fill(
+        self, segment: OpenSegment, offset: int, end_offset: int, bytes_min: int
+    ) -> bytes:
+        """Return framed batches from an offset, up to ``end_offset`` or the end of its piece."""
         piece = segment.pieces_from(offset)[0]
         result = await self._run(
-            partial(FillPieceJob, piece=piece, offset=offset, bytes_min=bytes_min),
+            partial(
+                FillPieceJob, piece=piece, offset=offset, end_offset=end_offset, bytes_min=bytes_min
+            ),
             self._needed(segment.folder, segment.entry, piece.outline, piece.rows),
         )
         assert isinstance(result, Filled)

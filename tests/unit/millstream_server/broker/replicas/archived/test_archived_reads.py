@@ -78,11 +78,11 @@ class Tiered:
                 await write_marker(node, topic_id, 1)
             else:
                 await self._append([base + 9], 2000)
-            self._roll(base)
+            self.roll(base)
         self._aborted = self.log.aborted
         assert len(self._aborted) == 1
 
-    def _roll(self, base):
+    def roll(self, base):
         data = Path(self.log.segments.active.store.path).read_bytes()
         (copy := self._folder / f"{base}.log").write_bytes(data)
         self._sources.append(PlainSource(str(copy), len(data), base, base + 10))
@@ -224,6 +224,22 @@ async def test_a_read_continues_in_the_archive_if_eviction_overtakes_it(archived
     monkeypatch.setattr(type(archived.log), "read_recent", evict_instead)
     assert await archived.offsets() == COMMITTED
     assert archived.reader.readable_bytes(archived.replica, READ_COMMITTED, 0) > 1_000_000
+
+
+async def test_a_merged_batch_of_the_archive_ends_where_the_local_log_begins(archived):
+    for offset in range(END, END + 20):
+        await produce(archived.node, produce_request(archived.log.key.topic_id, batch_of(b"value")))
+        if offset % 10 == 9:
+            archived.roll(offset - 9)
+    await archived.commit((END, END + 20))
+    archived.log.retention.evict_before(seam := END + 10)
+
+    def read():
+        return archived.reader.read_kafka(archived.replica, READ_COMMITTED, seam - 1, 1 << 20)
+
+    _, next_offset, _ = await archived.reader.read_on_pool(archived.replica, seam - 1, read, len)
+    assert next_offset == seam
+    assert await archived.offsets(END, END + 20) == [*range(END, END + 20)]
 
 
 async def test_a_sequential_reader_causes_downloads_ahead_of_it(tiered):
