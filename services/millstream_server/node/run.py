@@ -46,7 +46,7 @@ def run_node(
     has_archive = config.archive_url and "broker" in config.process_roles
     if has_archive and "log_retention_ms" not in config.model_fields_set:
         _log.warning(
-            "the default retention of 7 days also deletes archived records",
+            "retention, which is 7 days by default, also deletes archived records",
             action="set log.retention.ms, such as 31536000000 for a year or -1 for no limit",
         )
     keep_big_blocks_on_the_heap()

@@ -153,6 +153,8 @@ function SettingDialog({
           This setting decides which records are kept. Deleted records cannot be restored.
           {!!lost?.recordCount &&
             ` This value deletes ${lost.missingPartitionCount ? "at least" : "about"} ${counted(lost.recordCount, "record")} (${bytes(lost.sizeBytes)}) now.`}
+          {!!lost?.missingPartitionCount &&
+            ` There is no estimate for ${counted(lost.missingPartitionCount, "partition")}.`}
         </Notice>
       )}
     </FormDialog>

@@ -1,7 +1,6 @@
 """The health rules for the archive, without I/O.
 
-All findings are advisory, because waiting does not clear them, and the rolling restart that
-corrects a setting must be able to finish.
+The warnings are advisory, so that the rolling restart that corrects a setting can finish.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -37,7 +36,7 @@ def archive_findings(
         *_check_access(reports),
         *_check_partitions(image, list(reports.values()), may_name),
     ]
-    return [finding._replace(advisory=True) for finding in findings]
+    return [finding._replace(advisory=finding.severity is Severity.WARNING) for finding in findings]
 
 
 def _check_settings(image: Image, reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
@@ -93,14 +92,20 @@ def _check_partitions(
         text = f"uploads of {found.text} have stopped: {found.first.reason}; {advice}"
         yield Finding(Code.ARCHIVE_STOPPED, Severity.WARNING, text)
     if found := _affected(image, (report.behind for report in reports), may_name):
-        size = format_size(sum(fault.backlog_bytes for fault in found.faults))
+        yield from _backlog(found, all(report.problem for report in reports if report.behind))
+
+
+def _backlog(found: _Affected, is_unusable: bool) -> Iterator[Finding]:
+    """An unusable archive has its own finding, which gives the cause."""
+    reason = "uploads continue once the archive is usable" if is_unusable else found.first.reason
+    if size_bytes := sum(fault.backlog_bytes for fault in found.faults):
         age = format_duration(max(fault.lag_ms for fault in found.faults))
-        is_explained = all(report.problem for report in reports if report.behind)
-        reason = (
-            "uploads continue once the archive is usable" if is_explained else found.first.reason
-        )
-        text = f"the archive's backlog for {found.text} is {size}, and {age} old: {reason}"
-        yield Finding(Code.ARCHIVE_BACKLOG, Severity.WARNING, text)
+        text = f"the archive's backlog for {found.text} is {format_size(size_bytes)}, and {age} old"
+    elif is_unusable:
+        return
+    else:
+        text = f"the archive cannot be updated for {found.text}"
+    yield Finding(Code.ARCHIVE_BACKLOG, Severity.WARNING, f"{text}: {reason}")
 
 
 def _affected(

@@ -8,7 +8,7 @@ from prometheus_client.registry import Collector
 
 from millstream.v1.monitoring_service_pb2 import ARCHIVE_STATE_BEHIND
 from millstream_server.broker.monitoring.archive_usage import has_tiered_topics
-from millstream_server.broker.monitoring.own_archive import upload_state
+from millstream_server.broker.monitoring.own_archive import lost_objects, upload_state
 from millstream_server.broker.replicas.archive_status import ArchiveStatus
 from millstream_server.broker.replicas.registry import Replicas
 
@@ -101,7 +101,7 @@ class ArchiveMetrics(Collector):
         yield GaugeMetricFamily(
             "millstream_archive_unreadable_partitions",
             "Partitions in which a read found a missing or corrupt object.",
-            len({lost.key for lost in archived.problems.found}),
+            len({lost.key for lost in lost_objects(archived)}),
         )
         yield GaugeMetricFamily(
             "millstream_archive_cache_size_bytes", "Disk space of the cache.", cache.size_bytes

@@ -1,5 +1,7 @@
 """Describes this broker's use of the archive, for the broker that collects the reports."""
 
+from typing import TYPE_CHECKING
+
 from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.v1.usage_service_pb2 import ArchiveReport
 from millstream_server.broker.monitoring.archive_usage import resume_advice
@@ -7,6 +9,10 @@ from millstream_server.broker.replicas.archive_status import ArchiveStatus
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.text.time_formats import format_duration
+
+if TYPE_CHECKING:
+    from millstream_server.broker.replicas.archived.problems import LostObject
+    from millstream_server.broker.replicas.archived.reads import ArchivedReads
 
 # A burst may delay uploads for this long without a warning.
 _OVERDUE_MS_MAX = 300_000
@@ -70,10 +76,18 @@ def archive_report(replicas: Replicas) -> ArchiveReport | None:
                 backlog_bytes=status.backlog_bytes,
                 lag_ms=status.backlog_ms,
             )
-    for lost in archived.problems.found:
+    for lost in lost_objects(archived):
         topic_id, number = lost.key
-        report.unreadable.add(topic_id=topic_id, partition=number, reason=lost.message)
+        report.unreadable.add(
+            topic_id=topic_id, partition=number, reason=lost.message, end_offset=lost.end_offset
+        )
     return report
+
+
+def lost_objects(archived: "ArchivedReads") -> list["LostObject"]:
+    """Return the missing or corrupt objects. A trim clears one before its next check."""
+    is_deleted = archived.access.is_deleted
+    return [lost for lost in archived.problems.found if not is_deleted(lost.key, lost.offset)]
 
 
 def folder_url(context: BrokerContext) -> str:

@@ -24,6 +24,7 @@ def topic_fields(usage: "TopicUsage") -> dict[str, Any]:
     if usage.archive is None:
         return {}
     return {
+        "sizeBytes": usage.size_bytes,
         "diskBytes": usage.disk_bytes,
         "archive": document(usage.archive),
     }
@@ -42,7 +43,7 @@ def partition_fields(usage: "PartitionUsage") -> dict[str, Any]:
 
 def cells(usage: "TopicUsage") -> dict[str, str]:
     """Return the sizes and the upload lag for a row of the list of topics."""
-    row = {"onDisk": format_size(usage.disk_bytes)}
+    row = {"onDisk": format_size(usage.size_bytes)}
     if usage.archive is not None:
         row |= {"archived": format_size(usage.archive.size_bytes), "lag": _lag(usage.archive)}
     return row
@@ -62,7 +63,8 @@ def summary(admin: "Admin", usage: "TopicUsage", archive_url: str) -> list[str]:
         if partition.archive is not None and partition.archive.problem:
             numbers_by_problem.setdefault(partition.archive.problem, []).append(partition.partition)
     return [
-        f"on disk: {format_size(usage.disk_bytes)} in all replicas",
+        f"on disk: {format_size(usage.size_bytes)} "
+        f"({format_size(usage.disk_bytes)} with all replicas)",
         f"in the archive: {archived_amount([archive])}",
         f"archive folder: {archive_url or 'unknown'}",
         *retention(admin, usage.name),

@@ -62,7 +62,7 @@ def list_topics(
 ) -> None:
     """List the topics.
 
-    If a topic is archived, the list also has the bytes on the disks of all replicas, the bytes in
+    If a topic is archived, the list also has the bytes on disk for one replica, the bytes in
     the archive, and the age of the oldest record that is not archived yet.
     """
     with invocation.admin() as admin:

@@ -141,11 +141,14 @@ def test_a_stopped_partition_is_reported_and_resumed_after_a_confirmation(topic,
     wait_until(lambda: not finding(admin, "ARCHIVE_STOPPED"))
 
 
-def test_a_missing_object_is_reported_with_the_trim_that_gives_it_up(topic, admin):
+def test_a_missing_object_is_reported_with_the_trim_that_gives_it_up(topic, admin, run):
     lost = topic.lose_objects()
     text = finding(admin, "ARCHIVE_OBJECT_LOST")
     assert any(path.name in text for path in lost)
-    assert f"`millstream topic trim {topic.name} -p 0 -o " in text
+    remedy = f"trim {topic.name} -p 0 -o {RECORDS}"
+    assert f"`millstream topic {remedy}`" in text
+    run(f"{remedy} -y")
+    wait_until(lambda: not finding(admin, "ARCHIVE_OBJECT_LOST"))
 
 
 def test_an_unmounted_archive_is_reported_with_its_backlog(topic, admin, folder):

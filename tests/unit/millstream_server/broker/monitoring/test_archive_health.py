@@ -30,7 +30,7 @@ def fault(topic, **fields):
 
 def findings(*reports, image=IMAGE):
     found = archive_findings(image, dict(enumerate(reports, 1)), lambda topic: topic != "hidden")
-    assert all(finding.advisory for finding in found)
+    assert all(finding.advisory != (finding.code == "ARCHIVE_OBJECT_LOST") for finding in found)
     return {finding.code.removeprefix("ARCHIVE_"): finding.text for finding in found}
 
 
@@ -65,6 +65,11 @@ def test_an_outage_gives_its_cause_once_and_sums_up_the_backlog():
         "BACKLOG": "the archive's backlog for 2 partitions (logs:1, logs:2) is 2.0 MB, and 2m "
         "old: uploads continue once the archive is usable",
     }
+
+
+def test_a_failure_without_a_backlog_is_reported_unless_an_outage_explains_it():
+    assert "cannot be updated" in findings(report(behind=[fault("logs")]))["BACKLOG"]
+    assert findings(report(problem="down", behind=[fault("logs")])).keys() == {"UNUSABLE"}
 
 
 def test_a_failing_cleanup_of_a_usable_archive_is_reported():
