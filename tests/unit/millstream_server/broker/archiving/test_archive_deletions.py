@@ -1,0 +1,122 @@
+"""Retention, trims and deleted topics remove objects, and nothing else does."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
+from tests.waiting import until
+
+
+def delete_topic(brokers) -> None:
+    metadata = brokers.metadata
+    metadata.delete_topic(TOPIC)
+    archive = metadata.image.archive.without_topic(brokers.key[0], TOPIC, 1)
+    metadata.change(replace(metadata.image, archive=archive))
+
+
+async def test_trimmed_rows_vanish_from_the_archive(brokers):
+    await brokers.archive(3)
+    await brokers.evict()
+    for offset in (13, 17, 20, 30):
+        await brokers.trim(offset)
+        await brokers.until_published(offset)
+    await brokers.write()
+    await brokers.until_published(30)
+    await brokers.until_collected()
+    await until(lambda: not brokers.status.stores_deleted_records)
+
+
+async def test_uploads_continue_at_a_start_offset_beyond_the_archive(brokers):
+    await brokers.archive()
+    brokers.store.faults.down = True
+    await brokers.write()
+    await brokers.trim(15)
+    brokers.store.faults.down = False
+    await brokers.until_published(15)
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+async def test_retention_by_size_counts_each_record_once(brokers, is_local):
+    await brokers.archive(3)
+    if not is_local:
+        await brokers.evict()
+    await brokers.configure(retention_bytes=brokers.pointer.size_bytes // 2)
+    await brokers.until_published(10)
+    await brokers.inspections()
+    assert brokers.log.start_offset == 10
+
+
+async def test_retention_by_time_deletes_whole_pages_despite_failures(brokers):
+    await brokers.configure(segment_ms=1)
+    await brokers.archive(5)
+    await brokers.evict()
+    brokers.store.fail_next("delete", ".parquet")
+    brokers.store.fail_next("delete", ".page.json", applied=True)
+    await brokers.configure(retention_ms=1)
+    await brokers.until_published(50)
+    await brokers.until_collected()
+    assert brokers.log.start_offset == 50
+
+
+async def test_switching_tiering_off_keeps_the_local_records(brokers):
+    await brokers.archive()
+    await brokers.evict()
+    await brokers.configure(local_retention_ms=-2)
+    await brokers.archive()
+    await brokers.configure(remote_storage_enable="false")
+    await until(lambda: not brokers.segments())
+    await brokers.until_collected()
+    assert brokers.log.start_offset == 10
+    await brokers.configure(remote_storage_enable="true")
+    await brokers.until_published(10)
+
+
+async def test_nothing_is_deleted_during_the_grace_period(unstarted):
+    brokers = unstarted
+    await brokers.start(delete_delay_ms=NEVER_MS)
+    await brokers.archive(2)
+    segments = brokers.segments()
+    await brokers.trim(15)
+    await brokers.until_published(15)
+    await brokers.inspections()
+    assert brokers.status.stores_deleted_records
+    delete_topic(brokers)
+    await until(lambda: not brokers.head())
+    assert brokers.rows(segments) == brokers.lines
+
+
+async def test_a_deleted_topic_keeps_its_tombstone_until_all_objects_are_gone(brokers):
+    await brokers.archive()
+    brokers.store.fail_next("delete", ".parquet")
+    delete_topic(brokers)
+    await until(lambda: not brokers.metadata.image.archive.deleted_topics)
+    assert not brokers.keys(brokers.folder.root)
+
+
+async def test_a_deleted_topic_stays_if_a_copy_of_the_cluster_uses_it(brokers):
+    await brokers.archive()
+    brokers.bucket.put(brokers.folder.published_key("000000000002-1-ab.head.json"), b"{}")
+    before = brokers.keys(brokers.folder.root)
+    delete_topic(brokers)
+    await until(lambda: not brokers.metadata.image.archive.deleted_topics)
+    assert brokers.keys(brokers.folder.root) == before
+
+
+async def test_a_sweep_deletes_only_uploads_that_cannot_be_committed(brokers):
+    kept = ["notes.txt", "old/000000000001-1-ab.parquet", "000000000002-1-ab.parquet"]
+    for name in (*kept, "000000000001-1-ab.parquet", "000000000002-0-ab.parquet"):
+        brokers.bucket.put(brokers.folder.key(name), b"")
+    await brokers.archive()
+    await until(lambda: len(brokers.garbage()) <= len(kept))
+    assert brokers.garbage() == set(map(brokers.folder.key, kept))
+
+
+async def test_an_archive_without_the_marker_is_not_changed(brokers):
+    await brokers.archive()
+    brokers.bucket.delete(brokers.store.marker_key)
+    await until(lambda: "marker" in brokers.status.error)
+    before = dict(brokers.bucket.objects)
+    await brokers.write()
+    await brokers.trim(10)
+    await brokers.inspections()
+    assert brokers.bucket.objects == before
