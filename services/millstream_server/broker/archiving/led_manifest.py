@@ -210,7 +210,6 @@ class LedManifest:
             PointerCommit(*self.replica.log.key, previous, revision.pointer, resumes)
         )
         context.broker.archiving.uploaded_segments += len(change.segments)
-        context.broker.archiving.uploaded_bytes += sum(new.size_bytes for new in change.segments)
         await self._publish(revision.head, revision.objects[revision.head.name])
 
     async def publish(self) -> None:

@@ -1,28 +1,10 @@
 """Applies retention.ms and retention.bytes to the archived part of a log."""
 
-from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.manifests.format import ArchivedSegment, Head
-from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.rules.expiry import Expiry
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.storage.model.config import LogConfig
-
-
-async def expired_in_archive(
-    manifests: ManifestLoader,
-    folder: PartitionFolder,
-    head: Head,
-    config: LogConfig,
-    total_bytes: int,
-    now_ms: int,
-) -> Expiry:
-    """Return the part of a manifest that exceeds the limits in ``config``. Raises StoreError."""
-    expiry = Expiry(config, total_bytes, now_ms)
-    async for segment in manifests.segments(folder, head):
-        if not expiry.add(segment):
-            break
-    return expiry
 
 
 class Retention:
@@ -78,4 +60,8 @@ class Retention:
         manifests, folder = context.archive.manifests, manifest.folder
         head = await manifests.head(folder, pointer)
         self._oldest = await manifests.segment_at(folder, head, head.start_offset)
-        return (await expired_in_archive(manifests, folder, head, *limits)).start_offset
+        expiry = Expiry(*limits)
+        async for segment in manifest.segments(head):
+            if not expiry.add(segment):
+                break
+        return expiry.start_offset

@@ -36,6 +36,6 @@ class ArchiveProgress:
         self.partitions: dict[LogKey, ArchiveStatus] = {}
         # Why the objects of a deleted topic cannot be removed.
         self.cleanup_error = ""
-        self.uploaded_bytes = self.uploaded_segments = self.deleted_objects = self.failures = 0
+        self.uploaded_segments = self.deleted_objects = self.failures = 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None
