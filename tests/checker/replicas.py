@@ -1,13 +1,14 @@
 """Compares the replicas of a partition up to the lowest log end offset: byte for byte, or record by
-record if any of them has sealed segments."""
+record if any of them has sealed or archived segments."""
 
+import re
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import BROKER_BYTES
-from tests.checker.stored_logs import entries_of, segments_in_use
+from tests.checker.stored_logs import Entry, entries_of, segments_in_use
 
 # The fields that differ between replicas: header_crc (a tag and four bytes) and the synced end
 # offset (a tag and eight bytes).
@@ -28,11 +29,16 @@ class ReplicaFiles:
         """The number of sealed segments."""
         return sum(name.endswith(".outline") for name in self._names)
 
-    def records(self) -> Iterator[tuple[int, int, bytes]]:
-        """Like ``batches``, but yield each record and each marker."""
+    @property
+    def start_offset(self) -> int:
+        """The first offset on this disk."""
+        return min((int(re.split("[-.]", name)[0]) for name in segments_in_use(self._names)), default=0)
+
+    def records(self, archived: Sequence[Entry]) -> Iterator[tuple[int, int, bytes]]:
+        """Like ``batches``, but yield each record and each marker, including evicted ones."""
+        yield from map(_as_batch, archived[: self.start_offset])
         for name in segments_in_use(self._names):
-            for entry in entries_of(name, self._names, self._read):
-                yield entry.offset, entry.offset + 1, repr(tuple(entry)).encode()
+            yield from map(_as_batch, entries_of(name, self._names, self._read))
 
     def _read(self, name: str) -> bytes:
         assert self.folder is not None
@@ -48,22 +54,26 @@ class ReplicaFiles:
                 yield header.base_offset, header.next_offset, data[own_end : frame.end]
 
 
+def _as_batch(entry: Entry) -> tuple[int, int, bytes]:
+    return entry.offset, entry.offset + 1, repr(tuple(entry)).encode()
+
+
 def compare(
-    data_folders: Mapping[str, Path], topic_id: bytes, partition: int, acknowledged_end: int
+    data_folders: Mapping[str, Path], topic_id: bytes, partition: int, acknowledged_end: int, archived: Sequence[Entry] = ()
 ) -> tuple[int, list[str]]:
     """Compare all replicas of a partition, and return the number of bytes compared and the problems
     found. Every replica must reach ``acknowledged_end``, the offset after the last acknowledged
-    record."""
+    record, and agree with ``archived``, which begins at offset 0."""
     problems: list[str] = []
-    logs: dict[str, list[tuple[int, int, bytes]]] = {}
+    logs = {"the archive": list(map(_as_batch, archived))} if archived else {}
     replicas = {
         name: ReplicaFiles(path, topic_id, partition) for name, path in data_folders.items()
     }
-    is_sealed = any(files.sealed_count for files in replicas.values())
+    is_sealed = archived or any(files.sealed_count for files in replicas.values())
     unit = "record" if is_sealed else "batch"
     for broker, files in replicas.items():
         try:
-            logs[broker] = list(files.records() if is_sealed else files.batches())
+            logs[broker] = list(files.records(archived) if is_sealed else files.batches())
         except (ValueError, struct.error) as error:
             problems.append(f"{broker}: {error}")
             continue

@@ -42,7 +42,8 @@ def _parts(name: str) -> tuple[int, ...]:
 def entries_of(name: str, names: Sequence[str], read: Callable[[str], bytes]) -> Iterator[Entry]:
     """Yield the entries of one segment. ``names`` are all files of its log, and ``read`` returns
     the content of one. Raises ValueError if the files are unreadable or inconsistent."""
-    rows = _rows(read(_parquet_of(name, names))) if name.endswith(".outline") else {}
+    stored = rows_of(read(_parquet_of(name, names))) if name.endswith(".outline") else []
+    rows = {row.offset: row for row in stored}
     data = read(name)
     for frame in iterate_frames(data):
         batch = data[frame.batch_start : frame.end]
@@ -66,7 +67,8 @@ def _parquet_of(outline: str, names: Sequence[str]) -> str:
     raise ValueError(f"{outline} has no Parquet file")
 
 
-def _rows(content: bytes) -> dict[int, Entry]:
+def rows_of(content: bytes) -> list[Entry]:
+    """Return the rows of a Parquet file. Raises ValueError."""
     # Most simulated schedules seal nothing, and need not import pyarrow.
     import pyarrow as pa
     import pyarrow.parquet as pq
@@ -79,8 +81,7 @@ def _rows(content: bytes) -> dict[int, Entry]:
     numbers = [
         table[name].cast(pa.int64()).to_pylist() for name in ("offset", "leader_epoch", "timestamp")
     ]
-    entries = map(Entry, *numbers, _bytes(table, "key"), _bytes(table, "value"))
-    return {entry.offset: entry for entry in entries}
+    return list(map(Entry, *numbers, _bytes(table, "key"), _bytes(table, "value")))
 
 
 def _bytes(table: Any, name: str) -> list[bytes | None]:

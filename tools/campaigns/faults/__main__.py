@@ -7,6 +7,7 @@ Variables:
 - FAULTS: the fault classes, such as ``F1,F4``. The default is all that work on this machine.
 - RATE: records per second for each writer.
 - TRANSACTIONS: ``0`` leaves out the clients that use transactions.
+- ARCHIVE: ``0`` leaves out the archive, which needs the program ``minio``.
 - EDN: a file that receives the history of the topics with the strongest guarantees, in the format
   of ``jepsen.tests.kafka``.
 - FOLDER: where to keep all files. By default, they are kept only if the run fails.
@@ -14,7 +15,7 @@ Variables:
 
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
 and fails, if it injected no fault, if less than a tenth of the offered records were acknowledged,
-or if its processors committed no output.
+if its processors committed no output, or if no record was sealed or left only in the archive.
 """
 
 import os
@@ -50,9 +51,10 @@ def main() -> int:
     except DisksForbidden as error:
         progress(f"cannot mount separate disks for the nodes: {error}")
         disks = False
+    archive = os.environ.get("ARCHIVE") != "0" and shutil.which("minio") is not None
     wanted = [name.strip() for name in os.environ.get("FAULTS", "").split(",")]
     try:
-        chosen, skipped = choose([name for name in wanted if name], disks=disks)
+        chosen, skipped = choose([name for name in wanted if name], disks=disks, archive=archive)
     except ValueError as error:
         progress(str(error))
         return 2
@@ -66,6 +68,7 @@ def main() -> int:
         rate=integer("RATE", 160),
         disks=disks,
         transactions=os.environ.get("TRANSACTIONS") != "0",
+        archive=archive,
         tamper=os.environ.get("FAULTS_TAMPER", ""),
         edn=Path(edn) if edn else None,
     )
@@ -91,8 +94,10 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
     void = void_reasons(verdict.acknowledged, verdict.seconds, offered, injected)
     if plan.transactions and not verdict.transactions["processed_records"]:
         void.append("no record was processed in a transaction")
-    if not verdict.sealed_segments:
+    if not (verdict.sealed_segments or verdict.archived_records):
         void.append("no segment was sealed")
+    if plan.archive and not verdict.evicted_records:
+        void.append("no archived segment was evicted")
     verdict.problems += [f"void: {reason}" for reason in void]
     killed = verdict.gaps.pop("killed", Gaps())
     return {
@@ -126,6 +131,9 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "settled_s": round(verdict.settled_s, 1),
         "replica_bytes_compared": verdict.bytes_compared,
         "sealed_segments_compared": verdict.sealed_segments,
+        "archived_records_compared": verdict.archived_records,
+        "evicted_records": verdict.evicted_records,
+        "archive_requests": world.archive and world.archive.requests(world.nodes()),
         "client_errors": dict(verdict.errors.most_common(12)),
         "problems": verdict.problems,
     }

@@ -1,12 +1,14 @@
 """The fault classes that ``make faults FAULTS=`` accepts, and which of them work on this
 machine."""
 
+from tools.campaigns.faults.archive_faults import DeposedUploader, UnreliableArchive
 from tools.campaigns.faults.client_faults import Clients, Membership
 from tools.campaigns.faults.disk_faults import (
     FailedSync,
     FullDisk,
     NoDescriptorsOrReadOnly,
     PowerLoss,
+    ReplacedDisk,
     SlowSync,
     tracing_works,
 )
@@ -46,17 +48,21 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
     "F11": (SlowSync,),
     "F12": (FileSize,),
     "F13": (PowerLoss,),
+    "F16": (ReplacedDisk,),
     "F19": (Membership,),
     "F20": (Clients,),
     "F21": (KillWorkers,),
+    "F22": (UnreliableArchive,),
+    "F23": (DeposedUploader,),
 }
 # These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")
 _NEED_DISKS = ("F8", "F13")
+_NEED_ARCHIVE = ("F22", "F23")
 _NEED_TRACING = ("F10", "F11")
 
 
-def choose(wanted: list[str], *, disks: bool) -> tuple[list[str], dict[str, str]]:
+def choose(wanted: list[str], *, disks: bool, archive: bool) -> tuple[list[str], dict[str, str]]:
     """Return the wanted classes (by default all but ``CLASSES_ALONE``), and the reason for each
     that cannot be injected on this machine. Raises ValueError for an unknown name."""
     unknown = [name for name in wanted if name not in CLASSES]
@@ -70,6 +76,8 @@ def choose(wanted: list[str], *, disks: bool) -> tuple[list[str], dict[str, str]
         skipped |= dict.fromkeys(
             _NEED_DISKS, "mounting file systems is not permitted on this machine"
         )
+    if not archive:
+        skipped |= dict.fromkeys(_NEED_ARCHIVE, "minio is not installed, or ARCHIVE is 0")
     if any(name in wanted for name in _NEED_TRACING) and not tracing_works():
         skipped |= dict.fromkeys(_NEED_TRACING, "attaching strace is not permitted on this machine")
     return wanted, {name: why for name, why in skipped.items() if name in wanted}

@@ -1,6 +1,7 @@
-"""Disk faults: full, read-only, failing or slow disks, and power loss (F8 to F11, F13)."""
+"""Disk faults: full, read-only, failing, slow or new disks, and power loss (F8-F11, F13, F16)."""
 
 import os
+import shutil
 import signal
 import subprocess
 
@@ -48,13 +49,32 @@ class ReadOnlyDisk(Fault):
         return True
 
 
+class ReplacedDisk(Fault):
+    """F16: a broker returns with an empty data folder."""
+
+    def begin(self) -> tuple[str, float]:
+        """Kill the broker for 5 to 10 s, in which it leaves every ISR."""
+        self._name = self.choose("broker")
+        _check_others_hold_everything(self.world)
+        self.hold(self._name)
+        self.world.kill(self._name)
+        return f"disk of {self._name} replaced", self.random.uniform(5, 10)
+
+    def heal(self) -> bool:
+        """Delete the broker's data, and restart it."""
+        shutil.rmtree(self.world.data_folders()[self._name])
+        self.world.restart(self._name)
+        self.world.release(self._name)
+        return True
+
+
 def _check_others_hold_everything(world: World) -> None:
     """Raise NotPossibleNow unless the cluster can tolerate a disk failure.
 
     A replica whose disk fails leaves both the ISR and the ELR (invariant 6, eligible replicas).
     After two such failures in a row, only an unclean election could provide a leader.
     """
-    ending = {ReadOnlyDisk.__name__, FailedSync.__name__}
+    ending = {ReadOnlyDisk.__name__, FailedSync.__name__, ReplacedDisk.__name__}
     if ending & set(world.held.values()) or not world.is_covered():
         raise NotPossibleNow("a partition has only one in-sync replica, or another disk is failing")
 

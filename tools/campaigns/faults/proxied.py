@@ -27,9 +27,11 @@ class ProxiedCluster:
         config: Mapping[str, Any] | None = None,
         data_folder: Callable[[NodePlan], Path | None] = lambda node: None,
         clients: Callable[[], Mapping[int, str]] = dict,
+        own_config: Callable[[str], Mapping[str, str]] = lambda name: {},
     ) -> None:
         """``data_folder`` returns a node's data folder, or None for the default. ``clients``
-        returns the names of the client processes whose links can have their own rules."""
+        returns the names of the client processes whose links can have their own rules.
+        ``own_config`` returns further settings for the node with a name."""
         reserved = ReservedPorts()
         plan = plan_cluster(
             folder,
@@ -42,6 +44,7 @@ class ProxiedCluster:
         )
         self.cluster = LocalCluster(plan, ports=reserved)
         self._clients = clients
+        self._own_config = own_config
         self.links = LinkProxies(random, self._names_by_pid)
         nodes = tuple(self.behind_proxy(node, data_folder(node)) for node in plan.nodes)
         self.cluster.plan = replace(plan, nodes=nodes)
@@ -53,6 +56,7 @@ class ProxiedCluster:
         self.links.add(node.name, node.port, _behind(node.node_id), node.port)
         config = {
             **node.config,
+            **self._own_config(node.name),
             "listeners": f"{_behind(node.node_id)}:{node.port}",
             "advertised.listeners": node.address,
             "data.dir": str(data_folder or node.config["data.dir"]),

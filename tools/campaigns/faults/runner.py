@@ -10,6 +10,8 @@ from pathlib import Path
 from random import Random
 
 from millstream import MillstreamError
+from tools.campaigns.faults.archive import Archive
+from tools.campaigns.faults.archive_checks import archive_backlog
 from tools.campaigns.faults.catalogue import CLASSES
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
@@ -41,6 +43,7 @@ class Plan:
     rate: int
     disks: bool
     transactions: bool
+    archive: bool
     # How to falsify the history before it is checked, to prove that the checker finds anomalies.
     tamper: str = ""
     edn: Path | None = None
@@ -69,7 +72,8 @@ class Campaign:
 
     def __post_init__(self) -> None:
         plan = self.plan
-        self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions)
+        archive = Archive(self.folder / "archive") if plan.archive else None
+        self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive)
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
@@ -86,6 +90,8 @@ class Campaign:
             settled_s, problems = self._settle()
             self.healed_s = time.monotonic()
             problems += self._end_clients()
+            if world.archive:
+                problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
             world.end(world.nodes("broker"))
             verdict = reach_verdict(self, seconds)
             verdict.problems[:0] = problems + world.crashed_clients

@@ -14,6 +14,8 @@ from tests.checker.judge import Expectations, judge, lost_places
 from tests.checker.lag import Lag, realtime_lags
 from tests.checker.replicas import ReplicaFiles, compare
 from tests.checker.versions import Anomaly
+from tests.checker.stored_logs import Entry
+from tools.campaigns.faults.archive_checks import archived_entries
 from tools.campaigns.faults.world import FSYNC, FSYNC_TOPICS, LEADER_ONLY, LeaderLoss, World
 
 if TYPE_CHECKING:
@@ -64,6 +66,9 @@ class Verdict:
     per_second_min: float = 0.0
     bytes_compared: int = 0
     sealed_segments: int = 0
+    archived_records: int = 0
+    # The sum over all replicas.
+    evicted_records: int = 0
     errors: Counter[str] = field(default_factory=Counter)
     settled_s: float = 0.0
 
@@ -171,6 +176,15 @@ def _take(verdict: Verdict, anomaly: Anomaly, world: World) -> None:
         verdict.shown.append(str(anomaly)[:400])
 
 
+def _check_archive(verdict: Verdict, world: World, history: History) -> dict[Key, list[Entry]]:
+    try:
+        return archived_entries(world, history)
+    except ValueError as error:
+        verdict.anomalies["archive-differs"] += 1
+        verdict.shown.append(f"archive-differs: {error}")
+        return {}
+
+
 def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
     ends: dict[Key, int] = defaultdict(int)
     for send in history.sends:
@@ -178,16 +192,19 @@ def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
             key: Key = send.key  # type: ignore[assignment]
             ends[key] = max(ends[key], send.offset + 1)
     folders = world.data_folders()
+    archived = _check_archive(verdict, world, history) if world.archive else {}
     for topic, count in world.topics.items():
         for number in range(count):
             # Only the fsync topics guarantee that every acknowledged record survives.
             end = ends[topic, number] if topic in FSYNC_TOPICS else 0
-            compared, problems = compare(folders, world.ids[topic], number, end)
+            entries = archived.get((topic, number), ())
+            compared, problems = compare(folders, world.ids[topic], number, end, entries)
+            verdict.archived_records += len(entries)
             verdict.bytes_compared += compared
             for folder in folders.values():
-                verdict.sealed_segments += ReplicaFiles(
-                    folder, world.ids[topic], number
-                ).sealed_count
+                files = ReplicaFiles(folder, world.ids[topic], number)
+                verdict.sealed_segments += files.sealed_count
+                verdict.evicted_records += files.start_offset
             for text in problems:
                 verdict.anomalies["replicas-differ"] += 1
                 verdict.shown.append(f"replicas-differ in {topic}/{number}: {text}")

@@ -20,6 +20,7 @@ from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.readiness import is_ready
 from tests.checker.clients.notes import Key
 from tools.campaigns.faults import scrapes
+from tools.campaigns.faults.archive import Archive
 from tools.campaigns.faults.disks import Disk
 from tools.campaigns.faults.fleet import Fleet
 from tools.campaigns.faults.links import CLIENT, LOOPBACK, Link, LinkRule
@@ -31,11 +32,14 @@ FSYNC, PAGE_CACHE, LEADER_ONLY = "facts", "notes", "hints"
 INPUT, OUTPUT = "orders", "invoices"
 FSYNC_TOPICS = (FSYNC, INPUT, OUTPUT)
 # The replicas of the other topics are compared byte for byte.
-SEALED_TOPICS = (FSYNC, INPUT)
+SEALED_TOPICS = (FSYNC, INPUT, OUTPUT)
+TIERED_TOPICS = (FSYNC, INPUT)
+_TIERING = {"remote.storage.enable": "true", "local.retention.ms": "8000"}
 # The last partition of the page-cache topic is reserved for transactions. In the others, an
 # acknowledged record must be readable at once, which an open transaction would prevent.
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
 _PAGE_CACHE_WRITER, _PAGE_CACHE_TRANSACTOR, _READER = "writer-3", "transactor-2", "reader-1"
+_ARCHIVE_READER = "reader-2"
 GROUP, PROCESSORS = "readers", "processors"
 REPLICAS = 3
 _DISK_MEGABYTES = 1024
@@ -75,6 +79,7 @@ class World:
     rate: int
     disks_allowed: bool
     transactions: bool
+    archive: Archive | None
     disks: dict[str, Disk] = field(default_factory=dict)
     # For each held process, the fault that holds it.
     held: dict[str, str] = field(default_factory=dict)
@@ -117,6 +122,7 @@ class World:
             config=CONFIG,
             data_folder=self._data_folder,
             clients=lambda: dict(self.fleet.pids()),
+            own_config=lambda name: self.archive.connect(name) if self.archive else {},
         )
         self.cluster = self.proxied.cluster
         self.links = self.proxied.links
@@ -188,6 +194,8 @@ class World:
         configs = {"flush.mode": "page_cache"} if topic.startswith(PAGE_CACHE) else {}
         if topic in SEALED_TOPICS:
             configs["seal.enable"] = "true"
+        if topic in TIERED_TOPICS and self.archive:
+            configs |= _TIERING
         count = _PARTITIONS[topic.split("-")[0]]
         with Admin(bootstrap_servers=self.cluster.bootstrap_servers) as admin:
             with contextlib.suppress(TopicAlreadyExistsError):
@@ -195,6 +203,14 @@ class World:
             [created] = admin.describe_topics([topic])
         self.ids[topic] = created.topic_id
         self.topics[topic] = count
+
+    def read_again(self) -> None:
+        """Start a consumer at the beginning of the tiered topics, in place of the previous one."""
+        if _ARCHIVE_READER not in self.fleet.names("reader"):
+            topics = ",".join(self._whole(topic) for topic in TIERED_TOPICS if topic in self.topics)
+            self.fleet.start(_ARCHIVE_READER, "reader", topics=topics)
+        elif _ARCHIVE_READER not in self.held:
+            self.fleet.replace(_ARCHIVE_READER)
 
     def retire_page_cache(self) -> None:
         """Allow the page-cache topic to lose records from now on, and start creating its
@@ -234,6 +250,8 @@ class World:
         self.proxied.__exit__()
         for disk in self.disks.values():
             disk.unmount()
+        if self.archive:
+            self.archive.close()
 
     # Nodes
 

@@ -1,0 +1,48 @@
+"""Checks that the archive catches up, drops its garbage, and holds what consumers have read."""
+
+from collections import Counter
+
+from millstream import Admin, TopicPartition
+from tests.checker.archives import Manifest, garbage
+from tests.checker.clients.notes import Key
+from tests.checker.history import History
+from tests.checker.stored_logs import Entry
+from tools.campaigns.faults.world import TIERED_TOPICS, World
+
+
+def _manifests(world: World) -> dict[Key, Manifest | None]:
+    return {
+        (topic, number): world.archive.manifest(world.ids[topic], number)
+        for topic in TIERED_TOPICS
+        for number in range(world.topics.get(topic, 0))
+    }
+
+
+def archive_backlog(world: World) -> dict[str, int]:
+    """Return the number of unpublished offsets of each partition, and 1 for each unused object.
+    Raises MillstreamError."""
+    try:
+        manifests = _manifests(world)
+    except ValueError as error:  # A slow reader can outlast the campaign's short grace period.
+        return {str(error): 1}
+    left = Counter(garbage(world.archive.bucket.keys(), filter(None, manifests.values())))
+    with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
+        ends = admin.list_offsets({TopicPartition(*key): "latest" for key in manifests})
+    for key, manifest in manifests.items():
+        published = manifest.head["end_offset"] if manifest else 0
+        left[f"{key[0]}/{key[1]}"] = ends[key].offset - published
+    return dict(+left)
+
+
+def archived_entries(world: World, history: History) -> dict[Key, list[Entry]]:
+    """Return the content of the published manifests. Raises ValueError unless their objects are
+    intact, and their rows are exactly the records that consumers have received."""
+    found = {}
+    for key, manifest in _manifests(world).items():
+        if manifest is None:
+            raise ValueError(f"{key} has no manifest")
+        found[key] = [entry for segment in manifest.segments for entry in manifest.entries(segment)]
+        read = {offset for poll in history.polls for offset, _ in poll.reads.get(key, ())}
+        if different := read.symmetric_difference(manifest.row_offsets()):
+            raise ValueError(f"SQL and consumers disagree on {key} at {sorted(different)[:20]}")
+    return found
