@@ -1,6 +1,7 @@
 """Reads an archive as another program would, with plain JSON and pyarrow."""
 
 import json
+import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
@@ -8,6 +9,7 @@ import google_crc32c
 
 from tests.checker.stored_logs import Entry, entries_of, rows_of
 
+_OF_TOPIC = re.compile("/(data|topics)/")
 _SEGMENT_OBJECTS = ("parquet", "outline", "index", "aborted")
 
 
@@ -79,4 +81,4 @@ def _references(segment: Any) -> Iterator[Any]:
 def garbage(keys: Iterable[str], published: Iterable[Manifest]) -> list[str]:
     """Return the objects of topics that none of these manifests needs."""
     needed = {key for manifest in published for key in (*manifest.keys, manifest.unpublished_key)}
-    return sorted(key for key in keys if key not in needed and "/markers/" not in key)
+    return sorted(key for key in keys if key not in needed and _OF_TOPIC.search(key))

@@ -32,7 +32,9 @@ class ReplicaFiles:
     @property
     def start_offset(self) -> int:
         """The first offset on this disk."""
-        return min((int(re.split("[-.]", name)[0]) for name in segments_in_use(self._names)), default=0)
+        return min(
+            (int(re.split("[-.]", name)[0]) for name in segments_in_use(self._names)), default=0
+        )
 
     def records(self, archived: Sequence[Entry]) -> Iterator[tuple[int, int, bytes]]:
         """Like ``batches``, but yield each record and each marker, including evicted ones."""
@@ -59,7 +61,11 @@ def _as_batch(entry: Entry) -> tuple[int, int, bytes]:
 
 
 def compare(
-    data_folders: Mapping[str, Path], topic_id: bytes, partition: int, acknowledged_end: int, archived: Sequence[Entry] = ()
+    data_folders: Mapping[str, Path],
+    topic_id: bytes,
+    partition: int,
+    acknowledged_end: int,
+    archived: Sequence[Entry] = (),
 ) -> tuple[int, list[str]]:
     """Compare all replicas of a partition, and return the number of bytes compared and the problems
     found. Every replica must reach ``acknowledged_end``, the offset after the last acknowledged

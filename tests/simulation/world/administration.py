@@ -12,7 +12,9 @@ from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import transaction_service_pb2 as transaction
-from tests.simulation.world.clients import client_process, opener
+from millstream_protocol.errors import ServiceError
+from tests.checker.history import History
+from tests.simulation.world.clients import Writer, client_process, opener
 from tests.simulation.world.plan import Fault, TopicPlan
 from tests.simulation.world.world import World
 
@@ -111,6 +113,34 @@ class Operator:
             self._world.count(f"admin_error_{error.code}")
             if error.code in _EXECUTED_TWICE:
                 self._world.decisions.found.append(("executed-twice", f"{name}: {error}"))
+
+    def use_briefly(self, topic: TopicPlan, lasts_s: float) -> None:
+        """Create a topic, write to it for some time, and delete it."""
+        self.process.spawn(self._use_briefly(topic, lasts_s))
+
+    async def _use_briefly(self, topic: TopicPlan, lasts_s: float) -> None:
+        await self._create(topic)
+        writer = Writer(self._world, History(), 0, topic.name, topic.partitions, pause_s=0.2)
+        writer.start()
+        await asyncio.sleep(lasts_s)
+        writer.process.kill()
+        while found := self._world.decisions.newest.topic(topic.name):
+            request = metadata.DeleteTopicRequest(topic_id=found.topic_id)
+            await self._try(self._client.call(methods.DELETE_TOPIC, request))
+            await asyncio.sleep(_RETRY_S)
+
+    def resume_archiving(self) -> None:
+        """Resume each partition whose log contradicts the archive."""
+        for machine in self._world.brokers:
+            progress = machine.app.replicas.context.archiving if machine.serves else None
+            for key, status in progress.partitions.items() if progress else ():
+                if status.conflict:
+                    machine.process.spawn(self._resume(progress, key))
+
+    async def _resume(self, progress: Any, key: Any) -> None:
+        with suppress(ServiceError):
+            if await progress.resume(key):
+                self._world.count("archiving_resumed")
 
     def elect_preferred(self) -> None:
         """Make the preferred replica the leader of every partition."""

@@ -13,6 +13,7 @@ from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
 from millstream_server.broker.replicas.partition import Role
 from millstream_server.storage.model.producers import AppendedBatch, ProducerTable
 from tests.checker.history import History
+from tests.simulation.world.archive.tiers import Tiers
 from tests.simulation.world.logs_on_disk import LogKey, LogScan, StoredBatch
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.process import Process
@@ -72,7 +73,8 @@ class Invariants:
         # Every batch by (key, base offset, leader epoch).
         self._matching: dict[tuple[LogKey, int, int], StoredBatch] = {}
         self._scans: dict[tuple[str, LogKey], LogScan] = {}
-        self._sealed_logs = SealedLogs()
+        self.sealed_logs = SealedLogs()
+        self._tiers = Tiers(world)
         # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
         self.acknowledged_end: dict[tuple[str, int], int] = {}
@@ -146,6 +148,9 @@ class Invariants:
             self._images[name] = image
         for key, replica in machine.app.replicas.by_key.items():
             self._look_at_replica(machine, name, key, replica)
+            if self._world.settings.has_archive and key not in self.excused:
+                for kind, text in self._tiers.violations(machine, replica):
+                    raise Violation(kind, f"{machine.host} {replica.state}: {text}")
         sound = machine.host not in self.rotten_hosts and machine.host != self.bad_disk
         if sound and machine.app.directory.recovery.damaged_logs:
             raise Violation("rot-on-sound-disk", machine.host)
@@ -232,7 +237,7 @@ class Invariants:
         if log.failure is None and log.start_offset > log.end_offset:
             raise Violation("start-beyond-end", f"{machine.host}: {state} from {log.start_offset}")
         if state.role is Role.FOLLOWING and self._world.settings.has_sealing:
-            self._sealed_logs.note_follower(self._world, replica)
+            self.sealed_logs.note_follower(self._world, replica)
         if log.start_offset:
             place = (state.topic, key[1])
             self.start_offsets[place] = max(log.start_offset, self.start_offsets.get(place, 0))
@@ -255,7 +260,7 @@ class Invariants:
             if before[0] > mark[0]:
                 raise Violation("leader-epoch-back", f"{name}: {before} then {state}")
             # A restarted log restarts again if the leader's log starts within a batch.
-            empty = log.start_offset == log.end_offset == mark[1]
+            empty = log.local_start_offset == log.end_offset == mark[1]
             back = before[0] == mark[0] and mark[1] < before[1] and not empty
             back = back and not self._has_dropped_open_transaction(name, key, replica)
             if back and same and key not in self.excused:
@@ -354,7 +359,7 @@ class Invariants:
         self._compared[name, key] = done
 
     def _look_at_sealed_log(self, machine: BrokerMachine, key: LogKey, replica: Any) -> None:
-        for name, text in self._sealed_logs.violations(
+        for name, text in self.sealed_logs.violations(
             machine, replica, self._watermarks.get(key, 0), is_excused=key in self.excused
         ):
             raise Violation(name, f"{machine.host} {replica.state.topic}-{key[1]}: {text}")
@@ -386,13 +391,15 @@ class Invariants:
                 for header in scan.headers:
                     table.apply(header)
                 end, written = log.written_state()
-                if end == (scan.batches[-1].next_offset if scan.batches else log.start_offset):
+                if end == (
+                    scan.batches[-1].next_offset if scan.batches else log.local_start_offset
+                ):
                     compared += len(table)
                     if log.config.compacted:
                         # Compaction removes the evidence of where an ended transaction began.
                         for one in (table, written):
                             one.forget_ended(end, also_open=False)
-                    if not _agree(table, written, log.start_offset):
+                    if not _agree(table, written, log.local_start_offset):
                         text = f"{machine.host} {replica.state}: {list(table)} {list(written)}"
                         raise Violation("producers-differ", text)
         return compared

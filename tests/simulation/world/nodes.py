@@ -41,6 +41,7 @@ from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.authorizer import open_authorizer
 from tests.fakes.memory_files import MemoryFiles
+from tests.simulation.world.archive.store import ARCHIVE_CONFIG
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.decisions import JudgedMachine
 from tests.simulation.world.executor import SimExecutor, Speed
@@ -326,6 +327,7 @@ class BrokerMachine(Machine):
             metrics=CollectorRegistry(),
             executor=lambda name: SimExecutor(process, name, self.speed),
             sealed_jobs=partial(SimWorkers, self, process),
+            archive_store=world.archive.connect(process) if world.settings.has_archive else None,
             dial=dial,
         )
         server.add_insecure_port(self.address)
@@ -449,8 +451,11 @@ class Settings:
         topic_configs: dict[str, str],
         lag_ms: int,
         transactions: TransactionConfig | None,
+        *,
         sealing: bool,
+        tiering: bool,
     ) -> None:
+        self.has_archive = tiering
         self.has_sealing = sealing
         self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
@@ -461,7 +466,9 @@ class Settings:
             scrub_interval_ms=_SCRUB_MS,
             compaction_interval_ms=_COMPACTION_MS,
         )
-        if self.has_transactions:
+        if tiering:
+            self.broker = replace(self.broker, archive=ARCHIVE_CONFIG)
+        if self.has_transactions or tiering:
             self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         if sealing:
             self.broker = replace(self.broker, **_SEALING)

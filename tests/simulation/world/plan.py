@@ -188,6 +188,11 @@ class Plan:
         """True if its topics are sealed."""
         return any(("seal.enable", "true") in topic.configs for topic in self.topics)
 
+    @property
+    def tiering(self) -> bool:
+        """True if its topics are archived."""
+        return any(("remote.storage.enable", "true") in topic.configs for topic in self.topics)
+
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":
         """Return the same plan with other faults."""
         return replace(self, faults=faults)

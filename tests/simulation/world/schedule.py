@@ -15,6 +15,7 @@ from millstream_server.storage.model.errors import StorageError
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge
 from tests.simulation.world.administration import Operator
+from tests.simulation.world.archive.checks import ArchiveChecks
 from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
@@ -41,6 +42,8 @@ _UNAIDED_S = 30.0
 _STEP_S = 0.25
 # Longer than any transaction timeout, with the failover of its coordinator.
 _STABLE_S = 40.0
+# When new consumers begin to read a tiered topic, as shares of the schedule's duration.
+_REREADS = (0.35, 0.7)
 # Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
 # them, or they are excused record by record.
 _NEVER_EXCUSED = frozenset({"lost-write", "unseen", "phantom", "G1a"})
@@ -96,6 +99,7 @@ def play(plan: Plan) -> Report:
             kafka=plan.kafka,
             transactions=_transaction_config(plan),
             sealing=plan.sealing,
+            tiering=plan.tiering,
         )
     ) as world:
         return _Schedule(world, plan).run()
@@ -115,6 +119,7 @@ class _Schedule:
         self._report = Report(plan.seed)
         self.history = History()
         self._invariants = Invariants(world, self.history)
+        self._archive = ArchiveChecks(world, self._invariants)
         self._keyed = KeyedSends()
         self._findings = Findings(self._invariants.highest_watermark)
         self._operator = Operator(world)
@@ -187,6 +192,8 @@ class _Schedule:
         for fault in plan.faults:
             world.loop.call_in(fault.at, self._strike, fault)
         self._start_clients()
+        for share in _REREADS if plan.tiering else ():
+            world.loop.call_in(share * plan.lasts_s, self._read_again)
         world.run_for(plan.lasts_s)
         for writer in self._writers:
             writer.stopping = True
@@ -254,6 +261,10 @@ class _Schedule:
                 self._readers.append(new_reader(len(self._readers) + 1, topic.name, partition))
         return self._readers[before:]
 
+    def _read_again(self) -> None:
+        for reader in self._add_readers():
+            reader.start()
+
     def _acknowledged(self, send: Send) -> None:
         if send.offset is not None and self._is_visible(send):
             self._invariants.acknowledge(send.key, send.offset + 1)  # type: ignore[arg-type]
@@ -267,12 +278,16 @@ class _Schedule:
             lambda: all(writer.stopped for writer in self._writers), _DRAIN_S, "writers-stuck"
         )
         self._settle()
+        if self._plan.tiering:
+            self._resume_archiving()
         if self._plan.programs:
             self._finish_transactions()
         if self._plan.sealing:
             self._until(self._all_sealed, _STABLE_S, "sealing-stuck")
-        for reader in self._add_readers():
-            reader.start()
+        if self._plan.tiering:
+            self._until(self._all_archived, _STABLE_S, "archiving-stuck")
+            self._until(lambda: not self._archive.garbage(), _STABLE_S, "garbage-stays")
+        self._read_again()
         for reader in self._readers:
             reader.until = self._end_of(reader.topic, reader.partition)
         self._until(
@@ -289,6 +304,18 @@ class _Schedule:
             for machine in self._world.brokers
             if machine.serves
             for replica in machine.app.replicas.by_key.values()
+        )
+
+    def _resume_archiving(self) -> None:
+        """Conflicts are violations, unless the faults have exceeded a partition's guarantee."""
+        self._operator.resume_archiving()
+        self._world.loop.call_in(1.0, self._resume_archiving)
+
+    def _all_archived(self) -> bool:
+        return self._settled() and all(
+            self._archive.is_complete(self._leader_of(topic.name, partition))
+            for topic in self._plan.topics
+            for partition in range(topic.partitions)
         )
 
     def _finish_transactions(self) -> None:
@@ -406,6 +433,9 @@ class _Schedule:
             for machine in self._world.machines
             if machine.gave_up is not None
         ]
+        if self._plan.tiering:
+            lines += [str(machine.app.replicas.context.archiving.partitions) for machine in serving]
+            lines += [f"unused: {key}" for key in self._archive.garbage()]
         return "\n    ".join([*lines, str(self._groups), str(self._transactions)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:
@@ -463,6 +493,8 @@ class _Schedule:
         excuses = self._excuses()
         if self._plan.programs:
             self._judge_transactions(excuses)
+        if self._plan.tiering:
+            self._report.violations += self._archive.row_violations(self._offsets_read())
         deleted = {
             send
             for send in self.history.sends
@@ -480,6 +512,15 @@ class _Schedule:
         for anomaly in judge(self.history, expectations):
             if anomaly.name in _NEVER_EXCUSED or anomaly.key not in outdone:
                 self._report.violations.append((anomaly.name, str(anomaly)))
+
+    def _offsets_read(self) -> dict[Hashable, set[int]]:
+        read: dict[Hashable, set[int]] = defaultdict(set)
+        for place, offsets in self._transactions.ledger.visible.items():
+            read[place] |= offsets
+        for poll in self.history.polls:
+            for place, records in poll.reads.items():
+                read[place].update(offset for offset, _ in records)
+        return read
 
     def _check_compacted_logs(self, excused: Callable[[Send], bool]) -> None:
         """Readers only see the leader's log, and compacted logs cannot be compared by batch."""

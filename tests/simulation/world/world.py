@@ -11,6 +11,7 @@ from typing import Any
 import structlog
 
 from millstream_server.coordinator.transactions.config import TransactionConfig
+from tests.simulation.world.archive.store import SimArchive
 from tests.simulation.world.coordinators import CoordinatorMachine
 from tests.simulation.world.decisions import Decisions
 from tests.simulation.world.loop import CURRENT, SimLoop
@@ -40,6 +41,7 @@ class World:
         kafka: bool = False,
         transactions: TransactionConfig | None = None,
         sealing: bool = False,
+        tiering: bool = False,
     ) -> None:
         self.seed = seed
         # True if brokers and coordinators have a Kafka port.
@@ -58,7 +60,10 @@ class World:
             quorum_faults or QuorumFaults(),
         )
         self.decisions = Decisions()
-        self.settings = Settings(self.voters, topic_configs or {}, lag_ms, transactions, sealing)
+        self.settings = Settings(
+            self.voters, topic_configs or {}, lag_ms, transactions, sealing=sealing, tiering=tiering
+        )
+        self.archive = SimArchive(self)
         self.brokers = [
             BrokerMachine(self, number, f"b{number}") for number in range(1, brokers + 1)
         ]

@@ -2,11 +2,12 @@
 
 from collections import Counter
 
-from millstream import Admin, TopicPartition
+from millstream import TopicPartition
 from tests.checker.archives import Manifest, garbage
 from tests.checker.clients.notes import Key
 from tests.checker.history import History
 from tests.checker.stored_logs import Entry
+from tools.campaigns.faults.transaction_ends import ends
 from tools.campaigns.faults.world import TIERED_TOPICS, World
 
 
@@ -26,11 +27,10 @@ def archive_backlog(world: World) -> dict[str, int]:
     except ValueError as error:  # A slow reader can outlast the campaign's short grace period.
         return {str(error): 1}
     left = Counter(garbage(world.archive.bucket.keys(), filter(None, manifests.values())))
-    with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
-        ends = admin.list_offsets({TopicPartition(*key): "latest" for key in manifests})
+    offsets = ends(world)
     for key, manifest in manifests.items():
         published = manifest.head["end_offset"] if manifest else 0
-        left[f"{key[0]}/{key[1]}"] = ends[key].offset - published
+        left[f"{key[0]}/{key[1]}"] = offsets[TopicPartition(*key)][1] - published
     return dict(+left)
 
 

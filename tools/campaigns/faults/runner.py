@@ -73,7 +73,9 @@ class Campaign:
     def __post_init__(self) -> None:
         plan = self.plan
         archive = Archive(self.folder / "archive") if plan.archive else None
-        self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive)
+        self.world = World(
+            self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive
+        )
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""

@@ -5,7 +5,7 @@ from tests.checker.clients.notes import Notes
 from tools.campaigns.faults.world import INPUT, PROCESSORS, World
 
 
-def _ends(world: World) -> dict[TopicPartition, tuple[int, int]]:
+def ends(world: World) -> dict[TopicPartition, tuple[int, int]]:
     """Return the last stable offset and the high watermark of each partition."""
     latest = {
         TopicPartition(topic, number): OffsetSpec.latest()
@@ -23,7 +23,7 @@ def unstable_offsets(world: World) -> dict[str, int]:
     """Return the number of offsets that open transactions hide, for each partition that has any."""
     return {
         f"{place.topic}/{place.partition}": high - stable
-        for place, (stable, high) in _ends(world).items()
+        for place, (stable, high) in ends(world).items()
         if stable < high
     }
 
@@ -31,8 +31,8 @@ def unstable_offsets(world: World) -> dict[str, int]:
 def note_final_state(world: World) -> None:
     """Add the ends of all partitions and the offsets of the processors to the history."""
     notes = Notes(world.fleet.folder / "notes" / "operator.notes")
-    for place, ends in _ends(world).items():
-        notes.note("H", place.topic, place.partition, *ends)
+    for place, offsets in ends(world).items():
+        notes.note("H", place.topic, place.partition, *offsets)
     with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
         committed = admin.list_group_offsets(PROCESSORS)
     for number in range(world.topics[INPUT]):

@@ -13,10 +13,17 @@ from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge, lost_places
 from tests.checker.lag import Lag, realtime_lags
 from tests.checker.replicas import ReplicaFiles, compare
-from tests.checker.versions import Anomaly
 from tests.checker.stored_logs import Entry
+from tests.checker.versions import Anomaly
 from tools.campaigns.faults.archive_checks import archived_entries
-from tools.campaigns.faults.world import FSYNC, FSYNC_TOPICS, LEADER_ONLY, LeaderLoss, World
+from tools.campaigns.faults.world import (
+    ARCHIVE_READER,
+    FSYNC,
+    FSYNC_TOPICS,
+    LEADER_ONLY,
+    LeaderLoss,
+    World,
+)
 
 if TYPE_CHECKING:
     from tools.campaigns.faults.runner import Campaign
@@ -104,8 +111,8 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
         _take(verdict, anomaly, world)
     verdict.lost_places = lost_places(reading.history, anomalies)
     lags = realtime_lags(reading.history, lambda send: _is_replicated(send) and not excuse(send))
-    # The final reader starts from the beginning after the run, so its lag is meaningless.
-    lags = [lag for lag in lags if not str(lag.process).startswith("final")]
+    # These readers start late and from the beginning, so their lag is meaningless.
+    lags = [lag for lag in lags if not str(lag.process).startswith(("final", ARCHIVE_READER))]
     verdict.lag_ms = summarize_lags(lags, campaign.healed_s)
     _compare_replicas(verdict, world, reading.history)
     _measure_gaps(verdict, world, reading.history)

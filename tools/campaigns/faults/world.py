@@ -39,7 +39,9 @@ _TIERING = {"remote.storage.enable": "true", "local.retention.ms": "8000"}
 # acknowledged record must be readable at once, which an open transaction would prevent.
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
 _PAGE_CACHE_WRITER, _PAGE_CACHE_TRANSACTOR, _READER = "writer-3", "transactor-2", "reader-1"
-_ARCHIVE_READER = "reader-2"
+ARCHIVE_READER = "reader-2"
+# Every record that is read goes into the history, which must not grow quadratically.
+_REREADS_MAX = 5
 GROUP, PROCESSORS = "readers", "processors"
 REPLICAS = 3
 _DISK_MEGABYTES = 1024
@@ -206,11 +208,14 @@ class World:
 
     def read_again(self) -> None:
         """Start a consumer at the beginning of the tiered topics, in place of the previous one."""
-        if _ARCHIVE_READER not in self.fleet.names("reader"):
+        if self.counts["rereads"] == _REREADS_MAX or ARCHIVE_READER in self.held:
+            return
+        self.counts["rereads"] += 1
+        if ARCHIVE_READER not in self.fleet.names("reader"):
             topics = ",".join(self._whole(topic) for topic in TIERED_TOPICS if topic in self.topics)
-            self.fleet.start(_ARCHIVE_READER, "reader", topics=topics)
-        elif _ARCHIVE_READER not in self.held:
-            self.fleet.replace(_ARCHIVE_READER)
+            self.fleet.start(ARCHIVE_READER, "reader", topics=topics)
+        else:
+            self.fleet.replace(ARCHIVE_READER)
 
     def retire_page_cache(self) -> None:
         """Allow the page-cache topic to lose records from now on, and start creating its

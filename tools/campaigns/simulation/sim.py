@@ -5,9 +5,9 @@ Variables, in addition to those of ``simulated.py``:
 - SEEDS: the number of schedules.
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
-- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``, or
-  one scene from ``scenes.py``, ``transactions/scenes.py`` or ``sealing/plans.py`` in
-  ``tests/simulation/world``.
+- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
+  ``archive``, or one scene from ``scenes.py``, ``transactions/scenes.py``, ``sealing/plans.py`` or
+  ``archive/plans.py`` in ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -18,6 +18,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from functools import partial
 
+from tests.simulation.world.archive.plans import ARCHIVE_SCENES, with_archive
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
@@ -35,8 +36,8 @@ from tools.figures import integer, print_result
 
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
-_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing")
-_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES
+_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing", "archive")
+_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
@@ -45,6 +46,8 @@ _WITH_TRANSACTIONS, _WITH_TRANSACTION_SCENE = 14, 0
 _WITH_KAFKA = (7, 13, 15, 16, 19)
 # Of every 40 seeds: leader moves, random faults, power cuts, groups, transactions, and Kafka.
 _WITH_SEALING, _WITH_SEALING_SCENE = (13, 21, 25, 31, 34, 36), 26
+# Leader moves, leader moves with Kafka, power cuts with Kafka, and random faults.
+_WITH_ARCHIVE, _WITH_ARCHIVE_SCENE = (23, 33, 35, 32), 24
 
 
 @dataclass
@@ -100,9 +103,10 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
     if kind == "kafka":
         draw = _draw_without_groups if faults else partial(draw_plan, faults=False)
         return lambda seed: with_kafka(draw(seed))
-    if kind == "sealing":
+    if kind in ("sealing", "archive"):
         unsealed = _draw_unsealed if faults else partial(draw_plan, faults=False)
-        return lambda seed: with_sealing(unsealed(seed))
+        extend = with_sealing if kind == "sealing" else with_archive
+        return lambda seed: extend(unsealed(seed))
     if kind:
         scene = partial(draw_scene, kind, scenes=_ALL_SCENES)
         return scene if faults else lambda seed: scene(seed).with_faults(())
@@ -116,12 +120,17 @@ def _draw(seed: int) -> Plan:
 
     Many schedules repeatedly move leaders or cut the power, because few other schedules reach the
     resulting log and disk states. In every ten schedules, one has groups, one is a scene, and one
-    has transactions. Of the others, some compact or seal logs, and some use Kafka clients.
+    has transactions. Of the others, some compact, seal or archive logs, or use Kafka clients.
     """
     if seed % 40 == _WITH_SEALING_SCENE:
         name = list(SEALING_SCENES)[seed // 40 % len(SEALING_SCENES)]
         return draw_scene(name, seed, SEALING_SCENES)
+    if seed % 40 == _WITH_ARCHIVE_SCENE:
+        name = list(ARCHIVE_SCENES)[seed // 40 % len(ARCHIVE_SCENES)]
+        return draw_scene(name, seed, ARCHIVE_SCENES)
     plan = _draw_unsealed(seed)
+    if seed % 40 in _WITH_ARCHIVE:
+        return with_archive(plan)
     return with_sealing(plan) if seed % 40 in _WITH_SEALING else plan
 
 

@@ -44,20 +44,20 @@ class SealedLogs:
         """Yield the name and the description of each violation."""
         log = replica.log
         names = machine.disk.list_directory(log.path)
-        expected = log.start_offset
+        expected = log.local_start_offset
         if expected >= log.written_end_offset:
             return
         try:
             for name in segments_in_use(names):
                 for entry in self._entries(machine, log.path, name, names):
-                    if entry.offset < log.start_offset:
+                    if entry.offset < log.local_start_offset:
                         continue
                     if entry.offset != expected:
                         yield "offsets-not-dense", f"{name} has {entry.offset}, not {expected}"
                     if name.endswith(".outline") and entry.offset >= highest_watermark:
                         yield "uncommitted-sealed", f"{name} passes {highest_watermark}"
                     is_committed = entry.offset < replica.state.high_watermark and not is_excused
-                    yield from self._differences(log.key, entry, is_committed)
+                    yield from self.differences(log.key, entry, is_committed)
                     expected += 1
                     if expected == log.written_end_offset:  # A torn write may follow.
                         return
@@ -76,9 +76,10 @@ class SealedLogs:
             self._sealed[key] = list(entries)
         return iter(self._sealed[key])
 
-    def _differences(
+    def differences(
         self, key: LogKey, entry: Entry, is_committed: bool
     ) -> Iterator[tuple[str, str]]:
+        """Compare an entry with those that replicas and the archive have had at its offset."""
         twin = self._matching.setdefault((key, entry.offset, entry.leader_epoch), entry)
         if twin != entry:
             yield "log-matching", f"{twin!r:.150} and {entry!r:.150}"

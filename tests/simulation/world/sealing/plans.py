@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
-from tests.simulation.world.plan import Fault, Plan, TopicPlan, WriterPlan
+from tests.simulation.world.plan import Fault, Plan, WriterPlan
 from tests.simulation.world.scenes import SCENES, scene_plan
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 
@@ -20,15 +20,15 @@ def with_sealing(plan: Plan) -> Plan:
         for number in range(3 if plan.faults else 0)
     ]
     faults = sorted((*plan.faults, *kills), key=lambda fault: fault.at)
-    return _sealed(plan.with_faults(tuple(faults)))
+    return sealed(plan.with_faults(tuple(faults)))
 
 
-def _sealed(plan: Plan) -> Plan:
-    def sealed(topic: TopicPlan) -> TopicPlan:
-        return topic.with_configs({"cleanup.policy": "delete", "seal.enable": "true"})
-
+def sealed(plan: Plan) -> Plan:
+    """The same schedule with sealed topics."""
+    configs = {"cleanup.policy": "delete", "seal.enable": "true"}
+    topics = tuple(topic.with_configs(configs) for topic in plan.topics)
     writers = tuple(replace(writer, keys=0) for writer in plan.writers)
-    return replace(plan, topics=tuple(map(sealed, plan.topics)), writers=writers)
+    return replace(plan, topics=topics, writers=writers)
 
 
 def _follower_behind_sealing(random: Random) -> Plan:
@@ -40,7 +40,7 @@ def _follower_behind_sealing(random: Random) -> Plan:
             Fault(at + random.uniform(0, 0.3), "kill", follower, lasts_s=3.0),
             Fault(at + 4.2, "move_leader"),
         ]
-    return _sealed(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True))
+    return sealed(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True))
 
 
 def _power_while_sealing(random: Random) -> Plan:
@@ -51,7 +51,7 @@ def _power_while_sealing(random: Random) -> Plan:
     ]
     plan = scene_plan(faults, _WRITER, replicas=1)
     alone = replace(plan, brokers=1, sync_s=plan.sync_s[:1], drift_ppm=(0,))
-    return _sealed(alone.with_faults(tuple(faults)))
+    return sealed(alone.with_faults(tuple(faults)))
 
 
 def _power_while_merging(random: Random) -> Plan:
@@ -62,7 +62,7 @@ def _power_while_merging(random: Random) -> Plan:
 
 def _sealing_before_truncation(random: Random) -> Plan:
     """A leader rolls segments that reach no follower, and truncates them later."""
-    return _sealed(SCENES["compaction-before-truncation"](random))
+    return sealed(SCENES["compaction-before-truncation"](random))
 
 
 def _sealed_transactions(random: Random) -> Plan:
@@ -73,7 +73,7 @@ def _sealed_transactions(random: Random) -> Plan:
         for fault in plan.faults
     ]
     programs = tuple(replace(program, bytes_max=2_000) for program in plan.programs)
-    return _sealed(replace(plan, faults=tuple(faults), programs=programs))
+    return sealed(replace(plan, faults=tuple(faults), programs=programs))
 
 
 def _sealed_records_deleted(random: Random) -> Plan:
@@ -82,7 +82,7 @@ def _sealed_records_deleted(random: Random) -> Plan:
         Fault(3.0 + turn + random.random(), "delete_records", amount=0.2 + 0.05 * turn)
         for turn in range(5)
     ]
-    return _sealed(scene_plan([*faults, Fault(2.0, "kill", 2, lasts_s=4.0)], _WRITER))
+    return sealed(scene_plan([*faults, Fault(2.0, "kill", 2, lasts_s=4.0)], _WRITER))
 
 
 def _sealed_then_compacted(random: Random) -> Plan:
@@ -91,7 +91,7 @@ def _sealed_then_compacted(random: Random) -> Plan:
     faults += [
         Fault(4.1, "crash_point", broker, random.randrange(20, 50), 0.0, 0.5) for broker in (0, 1)
     ]
-    return _sealed(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True))
+    return sealed(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True))
 
 
 SEALING_SCENES: dict[str, Callable[[Random], Plan]] = {

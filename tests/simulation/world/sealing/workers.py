@@ -5,8 +5,10 @@ from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.sealed.jobs import (
+    DivideJob,
     Failed,
     FillJob,
+    FillPieceJob,
     Job,
     Result,
     RewriteJob,
@@ -74,10 +76,14 @@ class SimWorkers(InProcessJobs):
 def _achievements(job: Job) -> list[str]:
     if isinstance(job, FillJob):
         return ["fills"]
+    if isinstance(job, DivideJob | FillPieceJob):
+        return ["archived_reads"]
     if isinstance(job, UnsealJob):
         return ["unseals"]
     if not isinstance(job, RewriteJob):
         return ["sealed_verifications"]
+    if "/archiving-" in job.target.parquet:
+        return ["archived_parts"]
     sealed = sum(isinstance(source, SealedSource) for source in job.sources)
     achieved = {
         "seals": sealed < len(job.sources),

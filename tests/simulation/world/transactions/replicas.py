@@ -16,7 +16,7 @@ def disagreements(machine: BrokerMachine, replica: Any) -> Iterator[tuple[str, s
     """Yield the name and the description of each violation."""
     log, watermark = replica.log, replica.state.high_watermark
     where = f"{machine.host} {replica.state.topic}-{replica.state.number}"
-    start = log.start_offset
+    start = log.local_start_offset
     aborted = log.aborted_between(start, watermark) if start < watermark else ()
     undecided: dict[int, list[BatchHeader]] = {}
     for header in map(parse_header, stored_batches(machine.disk, log)):

@@ -1,0 +1,1 @@
+"""The archive of the simulated cluster: its store, faults, schedules and checks."""

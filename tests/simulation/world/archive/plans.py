@@ -1,0 +1,115 @@
+"""Schedules in which the brokers archive their logs, and keep only the newest records."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from random import Random
+
+from tests.simulation.world.plan import Fault, Plan, WriterPlan
+from tests.simulation.world.scenes import scene_plan
+from tests.simulation.world.sealing.plans import SEALING_SCENES, sealed, with_sealing
+
+_WRITER = WriterPlan(0, "all", idempotent=True, pause_s=0.1, bytes_max=300)
+_KAFKA_WRITER = replace(_WRITER, kafka=True)
+_STORE_FAULTS = ("archive_fails", "archive_loses_responses", "archive_slow", "archive_down")
+_UPLOADER_FAULTS = ("depose_uploader", "pause_uploader", "kill_uploader", "move_uploader")
+# The first evicts every archived segment at once. The others leave time for merges.
+_LOCAL_RETENTION_MS = (1, 1_500, 4_000)
+
+
+def with_archive(plan: Plan) -> Plan:
+    """The same schedule with tiered topics. If it has faults, the archive has some too."""
+    random = Random(f"{plan.seed}/archive")
+    faults = [
+        Fault(
+            random.uniform(2, plan.lasts_s),
+            random.choice(_STORE_FAULTS + _UPLOADER_FAULTS),
+            random.randrange(60),
+            random.randrange(60),
+            random.random(),
+            random.uniform(0.5, 6),
+        )
+        for _ in range(4 if plan.faults else 0)
+    ]
+    return _tiered(with_sealing(plan), random.choice(_LOCAL_RETENTION_MS), *faults)
+
+
+def _tiered(plan: Plan, local_retention_ms: int, *faults: Fault) -> Plan:
+    configs = {"remote.storage.enable": "true", "local.retention.ms": str(local_retention_ms)}
+    plan = sealed(plan)
+    topics = tuple(topic.with_configs(configs) for topic in plan.topics)
+    ordered = sorted((*plan.faults, *faults), key=lambda fault: fault.at)
+    return replace(plan, topics=topics, faults=tuple(ordered))
+
+
+def _unreliable_archive(random: Random) -> Plan:
+    """The archive has each of its faults in turn, while consumers read it from the beginning."""
+    faults = [
+        Fault(3.0 + 3 * turn, kind, amount=random.uniform(0.2, 0.6), lasts_s=3.0)
+        for turn, kind in enumerate(_STORE_FAULTS)
+    ]
+    return _tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
+
+
+def _deposed_uploaders(random: Random) -> Plan:
+    """Leaders continue their uploads after a successor has begun to archive the same offsets."""
+    faults = [
+        Fault(2.5, "depose_uploader", lasts_s=7.0),
+        Fault(10.0, "pause_uploader", second=random.randrange(3), lasts_s=6.0),
+    ]
+    return _tiered(scene_plan(faults, _WRITER), 4_000)
+
+
+def _interrupted_commits(random: Random) -> Plan:
+    """Leaders die or hand over at each stage of a commit."""
+    faults = [
+        Fault(2.0 + 2 * turn, kind, second=random.randrange(6), lasts_s=0.5)
+        for turn, kind in enumerate(("move_uploader", "kill_uploader") * 3)
+    ]
+    plan = scene_plan(faults, _WRITER, voters=3, voter_lag_s=0.3, lose_outcome=0.05)
+    return _tiered(plan, random.choice(_LOCAL_RETENTION_MS))
+
+
+def _disk_replaced(random: Random) -> Plan:
+    """A broker with an empty disk replicates only the local part of the log, and then leads."""
+    faults = [
+        Fault(5 + random.random(), "wipe", 1, lasts_s=0.5),
+        Fault(10.0, "move_leader", lasts_s=2),
+    ]
+    return _tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
+
+
+def _archived_transactions(random: Random) -> Plan:
+    """Transactions span both tiers, and followers restart their logs in the middle of them."""
+    failing = Fault(6.0, "archive_fails", amount=0.3, lasts_s=5.0)
+    return _tiered(SEALING_SCENES["sealed-transactions"](random), 1, failing)
+
+
+def _archived_records_deleted(random: Random) -> Plan:
+    """The log start offset moves into archived segments, and a tiered topic is deleted."""
+    faults = (
+        Fault(0.5, "tiered_topic_churn", lasts_s=4.0),
+        Fault(4.5, "archive_fails", amount=0.2, lasts_s=3.0),
+        Fault(7.0, "move_leader"),
+    )
+    return _tiered(SEALING_SCENES["sealed-records-deleted"](random), 1, *faults)
+
+
+def _power_while_evicting(random: Random) -> Plan:
+    """The only replica loses power while it seals, uploads and evicts segments."""
+    plan = SEALING_SCENES["power-while-sealing"](random)
+    faults = (replace(fault, second=random.randrange(10, 45)) for fault in plan.faults)
+    return _tiered(plan.with_faults(tuple(faults)), 1)
+
+
+ARCHIVE_SCENES: dict[str, Callable[[Random], Plan]] = {
+    scene.__name__.strip("_").replace("_", "-"): scene
+    for scene in (
+        _unreliable_archive,
+        _deposed_uploaders,
+        _archived_transactions,
+        _archived_records_deleted,
+        _disk_replaced,
+        _interrupted_commits,
+        _power_while_evicting,
+    )
+}
