@@ -7,7 +7,7 @@ from typing import Any
 
 import google_crc32c
 
-from tests.checker.stored_logs import Entry, entries_of, rows_of
+from tests.checker.stored_logs import MARKER, Entry, entries_of, rows_of
 
 _OF_TOPIC = re.compile("/(data|topics)/")
 _SEGMENT_OBJECTS = ("parquet", "outline", "index", "aborted")
@@ -44,8 +44,13 @@ class Manifest:
         """Verify the objects of a segment, and return the content of each of its offsets."""
         files = {ref["name"]: self._verified(ref) for ref in _references(segment)}
         name = segment["outline"]["name"]
-        entries = list(entries_of(name, list(files), files.__getitem__))
         offsets = range(segment["base_offset"], segment["end_offset"])
+        # The outline of a segment that was cut keeps the markers below it.
+        entries = [
+            entry
+            for entry in entries_of(name, list(files), files.__getitem__)
+            if entry.offset >= offsets.start or not entry.value.startswith(MARKER)
+        ]
         if [entry.offset for entry in entries] != list(offsets):
             raise ValueError(f"{name} does not have exactly the offsets in {offsets}")
         rows = self.rows(segment)

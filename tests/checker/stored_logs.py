@@ -11,6 +11,8 @@ from millstream.record import BatchHeader, iterate_frames, parse_header
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from millstream_server.storage.sealed.placeholders import is_placeholder
 
+MARKER = b"marker with the checksum "
+
 
 class Entry(NamedTuple):
     """A record, or a marker, whose value describes it."""
@@ -91,7 +93,7 @@ def _bytes(table: Any, name: str) -> list[bytes | None]:
 
 def _decoded(batch: bytes, header: BatchHeader) -> Iterator[Entry]:
     if header.is_control:
-        marker = f"marker with the checksum {header.crc}".encode()
+        marker = MARKER + str(header.crc).encode()
         yield Entry(header.base_offset, header.leader_epoch, header.max_timestamp_ms, None, marker)
     elif count := header.record_count:
         columns = columns_of(uncompressed(batch, header), header)

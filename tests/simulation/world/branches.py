@@ -12,8 +12,8 @@ from millstream_server.broker.app import BrokerApp
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
 
-# The branches of sealing, by the name of the world's counter.
-_SEALING = {
+# The branches of sealing and archiving, by the name of the world's counter.
+_COUNTED = {
     "seals": "16: segments sealed",
     "seals_with_aborts": "16: aborted transaction sealed",
     "merges": "16: sealed segments merged",
@@ -22,6 +22,23 @@ _SEALING = {
     "fills": "16: batches rebuilt",
     "sealed_catch_ups": "16: follower caught up from sealed segments",
     "workers_killed": "16: worker killed",
+    "archived_segments": "45: segment archived",
+    "archived_aborts": "45: aborted transaction archived",
+    "archived_merges": "45: archived segments replaced",
+    "archived_trims": "45: archived segment trimmed",
+    "manifests_with_pages": "45: manifest with pages",
+    "archive_failed_puts": "45: upload failed",
+    "archive_lost_responses": "45: response of the archive lost",
+    "archive_slow_requests": "45: archive slow",
+    "deposed_uploads": "46: deposed leader uploaded",
+    "evictions": "47: segment evicted",
+    "restarts_at_local_start": "47: follower skipped archived records",
+    "archived_reads": "48: archived segment read",
+    "archive_failed_gets": "48: download failed",
+    "superseded_objects_deleted": "49: superseded object deleted",
+    "abandoned_objects_deleted": "49: abandoned upload deleted",
+    "archived_partitions_deleted": "49: tiered topic deleted",
+    "archive_failed_deletes": "49: deletion failed",
 }
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (
@@ -59,7 +76,7 @@ WANTED = (
     "34: recovery found rot",
     "34: recovery of an unclean stop",
     "37: empty directory",
-    *_SEALING.values(),
+    *_COUNTED.values(),
 )
 
 
@@ -147,7 +164,7 @@ class Branches:
                 counts[f"{rule}: {reason}" if rule != "39" else f"39: {api} {reason}"] += times
             if app.directory.offline_reason is not None:
                 counts["32: directory offline"] += 1
-        for name, branch in _SEALING.items():
+        for name, branch in _COUNTED.items():
             counts[branch] = self._world.counts.get(name, 0)
         quorum = self._world.quorum.counts
         counts["1a: late forward of a deposed controller"] += quorum.get("late_forwards", 0)

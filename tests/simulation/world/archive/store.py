@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError
 from millstream_server.broker.replicas.config import ArchiveConfig
 from tests.fakes.memory_store import Faults, MemoryBucket, MemoryStore
 from tests.simulation.world.process import Process
@@ -66,6 +66,8 @@ class _Store(MemoryStore):
         existed = key in objects
         try:
             return await super()._apply(operation, key, effect)
+        except MissingObjectError:
+            raise
         except StoreError:
             took_effect = existed != (key in objects)
             count("archive_lost_responses" if took_effect else f"archive_failed_{operation}s")
