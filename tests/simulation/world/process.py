@@ -9,6 +9,7 @@ States::
 import contextvars
 import sys
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from random import Random
 from typing import Any, TypeVar
 
@@ -23,6 +24,8 @@ class Killed(BaseException):
 
 # The simulation's wall clocks start at 2026-01-01.
 _WALL_MS = 1_767_225_600_000
+# Closing a coroutine ends at the next ``await`` of its cleanup code, so it is closed repeatedly.
+_CLEANUP_AWAITS_MAX = 5
 
 
 class Process:
@@ -146,10 +149,9 @@ class Process:
             for task in self.tasks:
                 if not task.done():
                     task._log_destroy_pending = False
-                    try:
-                        task.get_coro().close()
-                    except BaseException:  # noqa: BLE001 - nobody is left to care
-                        continue
+                    for _ in range(_CLEANUP_AWAITS_MAX):
+                        with suppress(BaseException):
+                            task.get_coro().close()
             self.tasks.clear()
             self._backlog.clear()
         finally:
