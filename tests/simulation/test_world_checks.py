@@ -150,7 +150,7 @@ class Brokers:
         self.brokers = [self._broker(host) for host in ("b1", "b2")]
         self.decisions = SimpleNamespace(newest=None, found=[])
         world: Any = SimpleNamespace(
-            settings=SimpleNamespace(has_sealing=False),
+            settings=SimpleNamespace(has_sealing=False, has_archive=False),
             brokers=self.brokers,
             decisions=self.decisions,
             loop=SimpleNamespace(now=0.0),
@@ -162,7 +162,7 @@ class Brokers:
             role=Role.FOLLOWING, leader_epoch=0, high_watermark=1, end_offset=2, topic="t"
         )
         self.states.append(state)
-        log = SimpleNamespace(failure=None, start_offset=0, end_offset=2)
+        log = SimpleNamespace(failure=None, start_offset=0, local_start_offset=0, end_offset=2)
         log.config, log.generation = SimpleNamespace(compacted=False), 0
         self.logs.append(log)
         recovery = SimpleNamespace(damaged_logs=0)
@@ -250,13 +250,16 @@ class OneLog:
             generation=0,
             written_end_offset=0,
             start_offset=0,
+            local_start_offset=0,
         )
         state = SimpleNamespace(role=Role.LEADING, topic="t", high_watermark=0)
         replicas = {(TOPIC_ID, 0): SimpleNamespace(log=self._log, state=state)}
         app = SimpleNamespace(replicas=SimpleNamespace(by_key=replicas))
         process = SimpleNamespace(name="b1#1")
         broker = SimpleNamespace(serves=True, host="b1", process=process, disk=self.disk, app=app)
-        world: Any = SimpleNamespace(settings=SimpleNamespace(has_sealing=False), brokers=[broker])
+        world: Any = SimpleNamespace(
+            settings=SimpleNamespace(has_sealing=False, has_archive=False), brokers=[broker]
+        )
         self.invariants = Invariants(world, History())
 
     def delete_before(self, offset: int) -> None:

@@ -202,8 +202,8 @@ class Reader:
         """True once the reader has reached ``until``."""
         return self.until is not None and self.next_offset >= self.until
 
-    async def _main(self) -> None:
-        client = AsyncClient(
+    def _new_client(self) -> AsyncClient:
+        return AsyncClient(
             ClientConfig.resolve(
                 None,
                 bootstrap_servers=",".join(machine.address for machine in self.world.brokers),
@@ -214,7 +214,10 @@ class Reader:
             random=self.process.random,
             open_channel=opener(self.world, self.process),
         )
+
+    async def _main(self) -> None:
         while True:
+            client = self._new_client()  # A failed start closes a client.
             try:
                 await client.start()
                 break

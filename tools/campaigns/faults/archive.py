@@ -10,7 +10,7 @@ from tests.checker.archives import Manifest, published_head
 from tests.fakes.s3_server import S3Server
 from tests.fakes.store_proxy import StoreProxy
 
-_SETTINGS = {"archive.upload.ms": "2000", "archive.delete.delay.ms": "5000"}
+_SETTINGS = {"archive.upload.ms": "2000", "archive.delete.delay.ms": "3000"}
 
 
 class Archive:
