@@ -105,6 +105,8 @@ class ArchiveAccess:
             and context.loop_time() < self._stalled_s + patience_s
         )
 
+        timer: asyncio.TimerHandle
+
         def check(downloaded_bytes: int) -> None:
             nonlocal timer
             if counters.downloaded_bytes == downloaded_bytes:
