@@ -11,7 +11,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.broker.fetch.search_chunks import archived_chunk, in_time_range
-from millstream_server.broker.replicas.archived.access import (
+from millstream_server.broker.replicas.archive_access import (
     ArchiveAccess,
     LostObjectError,
     not_archived,

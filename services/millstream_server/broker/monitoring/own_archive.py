@@ -11,8 +11,8 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
-    from millstream_server.broker.replicas.archived.problems import LostObject
-    from millstream_server.broker.replicas.archived.reads import ArchivedReads
+    from millstream_server.broker.replicas.archive_tier import ArchiveTier
+    from millstream_server.broker.replicas.lost_objects import LostObject
 
 # A burst may delay uploads for this long without a warning.
 _OVERDUE_MS_MAX = 300_000
@@ -84,7 +84,7 @@ def archive_report(replicas: Replicas) -> ArchiveReport | None:
     return report
 
 
-def lost_objects(archived: "ArchivedReads") -> list["LostObject"]:
+def lost_objects(archived: "ArchiveTier") -> list["LostObject"]:
     """Return the missing or corrupt objects. A trim clears one before its next check."""
     is_deleted = archived.access.is_deleted
     return [lost for lost in archived.problems.found if not is_deleted(lost.key, lost.offset)]

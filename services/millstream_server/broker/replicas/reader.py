@@ -9,7 +9,7 @@ does three things for them:
 - It decides where a read runs. Recent records are read on the event loop, the newest from memory.
   Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
   (``ColdReads``). A read of sealed records may also wait for a worker (``Filling``), and one below
-  the local start for the archive (``ArchivedReads``).
+  the local start for the archive (``ArchiveTier``).
 
 Followers use only the third part, because they read up to the log end offset.
 """
@@ -50,7 +50,7 @@ from millstream_server.storage.model.run import Run
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 if TYPE_CHECKING:
-    from millstream_server.broker.replicas.archived.reads import ArchivedReads
+    from millstream_server.broker.replicas.archive_tier import ArchiveTier
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
@@ -115,7 +115,7 @@ class Reader:
         self._context = context
         self._filling = Filling(context)
         # The broker sets this if it has an archive.
-        self.archived: ArchivedReads | None = None
+        self.archived: ArchiveTier | None = None
 
     # How far a client may read
 
@@ -364,7 +364,7 @@ class Reader:
             return read(log, offset, 1, end_offset)
         return run, index
 
-    def _archive(self) -> "ArchivedReads":
+    def _archive(self) -> "ArchiveTier":
         if self.archived is None:
             raise StorageError(
                 f"the records are archived, but node {self._context.node_id} has no archive.url"

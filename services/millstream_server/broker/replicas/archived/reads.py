@@ -7,7 +7,7 @@ from functools import partial
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.cache.folder import CacheFolder
-from millstream_server.broker.replicas.archived.access import ArchiveAccess
+from millstream_server.broker.replicas.archive_access import ArchiveAccess
 from millstream_server.broker.replicas.archived.downloads import Downloads
 from millstream_server.broker.replicas.archived.lookups import ArchivedLookups
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments, OpenSegment

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.broker.replicas.archived.access import ArchiveAccess, not_archived
+from millstream_server.broker.replicas.archive_access import ArchiveAccess, not_archived
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.filling import run_with_retries
 from millstream_server.storage.log.log import Log

@@ -11,9 +11,9 @@ from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import Cause, StoreError
-from millstream_server.broker.replicas.archived.problems import LostObject, Problems
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
+from millstream_server.broker.replicas.lost_objects import LostObject, Problems
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import StorageError
