@@ -62,7 +62,7 @@ def _archive(line_count: int, servers: Servers, report: Report) -> tuple[Facts, 
         admin.alter_configs({_TOPIC: {"local.retention.ms": "1"}})
 
         def is_evicted() -> bool:
-            [usage] = admin.describe_topic_usage([_TOPIC]).topics
+            [usage] = admin.describe_topic_usage([_TOPIC], include_partitions=True).topics
             return usage.partitions[0].local_start_offset == line_count
 
         wait_until(is_evicted, "the deletion of the local segments", 1, SEALING_TIMEOUT_S)
