@@ -40,7 +40,7 @@ from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey, pushed_bytes
 from millstream._loggers import get_logger
 
-_log = get_logger("millstream")
+_log = get_logger("millstream.reach")
 # The retry time of a partition that waits for the application.
 NEVER_MS = 1 << 62
 # Close a stream after it has been unused for this long. A short pause does not close it.
