@@ -41,7 +41,7 @@ async def expired_in_both_tiers(
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             head = await manifests.head(folder, pointer)
-            expired_end = await _expired_end(manifests, folder, head, expiry)
+            expired_end = await find_expired_end(manifests, folder, head, expiry)
     except (StoreError, TimeoutError):
         return None
     deleted = range(log.start_offset, max(start_offset, expired_end))
@@ -52,10 +52,11 @@ async def expired_in_both_tiers(
     return Expired(len(deleted), max(0, before - after))
 
 
-async def _expired_end(
+async def find_expired_end(
     manifests: ManifestLoader, folder: PartitionFolder, head: Head, expiry: Expiry
 ) -> int:
-    """A year has hundreds of pages, so a page that expires as a whole is not downloaded."""
+    """Return the end offset of the expired segments. A year has hundreds of pages, so a page that
+    expires as a whole is not downloaded."""
     for span in head.spans:
         whole = copy(expiry)
         if whole.add(span):
