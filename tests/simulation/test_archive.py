@@ -14,6 +14,8 @@ REACHED = {
     "archived-transactions": {"archived_aborts", "manifests_with_pages"},
     "archived-records-deleted": {"archived_trims", "archived_partitions_deleted"},
     "disk-replaced": {"restarts_at_local_start"},
+    "tiering-switched-off": {"settings_changed"},
+    "archive-ahead-of-leader": {"archiving_resumed"},
 }
 ALWAYS_REACHED = {"evictions", "archived_reads", "superseded_objects_deleted"}
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.checker.edn_rules import complaints
+from tests.programs import installed
 from tests.repository import ROOT
 
 pytestmark = pytest.mark.campaign
@@ -54,6 +55,15 @@ def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path
     assert complaints(history.read_text().splitlines()) == []
 
 
+def test_records_survive_an_unreliable_archive_and_a_replaced_disk(tmp_path: Path) -> None:
+    installed("minio")
+    code, result, story = run(tmp_path, MINUTES="0.6", SEED="187", FAULTS="F16,F22,F23", RATE="60")
+    assert code == 0, story
+    assert result["faults"]["F22"] > 0
+    assert result["archived_records_compared"] > 0
+    assert result["evicted_records"] > 0
+
+
 @pytest.mark.parametrize(
     ("kind", "found"), [("lost", {"lost-write"}), ("duplicated", {"duplicate"})]
 )
@@ -64,6 +74,7 @@ def test_what_was_tampered_with_is_found(tmp_path: Path, kind: str, found: set[s
         MINUTES="0.15",
         FAULTS="F6",
         TRANSACTIONS="0",
+        ARCHIVE="0",
         FAULTS_TAMPER=kind,
         EDN=str(history),
     )

@@ -78,6 +78,21 @@ class Operator:
         except MillstreamError as error:
             self._world.count(f"admin_error_{error.code}")
 
+    def alter_briefly(
+        self, topic: TopicPlan, first: dict[str, str], then: dict[str, str], lasts_s: float
+    ) -> None:
+        """Change settings of a topic twice, and retry each change until it succeeds."""
+
+        async def alter() -> None:
+            for configs in (first, then):
+                request = metadata.AlterConfigsRequest(topic=topic.name, set=configs)
+                while not await self._try(self._client.call(methods.ALTER_CONFIGS, request)):  # noqa: ASYNC110
+                    await asyncio.sleep(_RETRY_S)
+                self._world.count("settings_changed")
+                await asyncio.sleep(lasts_s)
+
+        self.process.spawn(alter())
+
     def churn(self) -> None:
         """Create a topic, delete it and create another under its name."""
         self._churned += 1

@@ -313,6 +313,12 @@ class FaultInjector:
         self._operator.elect_preferred()
         return "preferred leaders are to be elected"
 
+    def _elect_unclean(self, fault: Fault) -> str:
+        key = self._world.decisions.newest.topic(self._plan.topics[0].name).topic_id, 0
+        self._promises.operator_elects(key)
+        self._operator.elect_unclean(*key)
+        return "an operator orders an unclean election"
+
     def _move_leader(self, fault: Fault) -> str | None:
         topic = self._plan.topics[fault.first % len(self._plan.topics)]
         if topic.replication_factor < 2:

@@ -495,6 +495,7 @@ class _Schedule:
             self._judge_transactions(excuses)
         if self._plan.tiering:
             self._report.violations += self._archive.row_violations(self._offsets_read())
+            self._check_start_offsets(excuses)
         deleted = {
             send
             for send in self.history.sends
@@ -512,6 +513,12 @@ class _Schedule:
         for anomaly in judge(self.history, expectations):
             if anomaly.name in _NEVER_EXCUSED or anomaly.key not in outdone:
                 self._report.violations.append((anomaly.name, str(anomaly)))
+
+    def _check_start_offsets(self, excuses: Excuses) -> None:
+        """The history misses a lost prefix if a consumer has read it before."""
+        for place, start in self._invariants.start_offsets.items():
+            if start > excuses.start_offsets.get(place, 0) and place not in excuses.lost_records:
+                self._report.violations.append(("prefix-lost", f"{place} starts at {start}"))
 
     def _offsets_read(self) -> dict[Hashable, set[int]]:
         read: dict[Hashable, set[int]] = defaultdict(set)

@@ -137,12 +137,17 @@ class ArchiveChecks:
     # The end of a schedule
 
     def is_complete(self, leader: Any) -> bool:
-        """Return True if the published manifest has exactly the offsets of a leader's log."""
+        """Return True if the published manifest has exactly the offsets and the leader epochs of a
+        leader's log. This must also hold after an unclean election."""
         log, manifest = leader.log, self._published(leader.log.key)
         head = manifest.head if manifest else {"start_offset": 0, "end_offset": 0}
         offsets = range(head["start_offset"], head["end_offset"])
         is_current = manifest is self._committed.get(log.key)
-        return is_current and offsets == range(log.start_offset, log.end_offset)
+        if not is_current or offsets != range(log.start_offset, log.end_offset):
+            return False
+        segments = manifest.segments if manifest else ()
+        rows = (row for segment in segments for row in manifest.rows(segment))
+        return all(row.leader_epoch == log.epochs.epoch_of(row.offset) for row in rows)
 
     def garbage(self) -> list[str]:
         """Return the unused objects, except in partitions whose segments were set aside."""

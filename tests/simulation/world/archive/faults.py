@@ -4,6 +4,7 @@ import contextvars
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from millstream_metadata.image import Image
 from tests.fakes.memory_store import Faults
 from tests.simulation.world.administration import Operator
 from tests.simulation.world.plan import Fault, TopicPlan
@@ -106,6 +107,28 @@ class ArchiveFaults:
         """A topic is deleted after its first uploads."""
         self._operator.use_briefly(replace(self._topics[0], name="brief"), fault.lasts_s)
         return f"a tiered topic is created, and deleted after {fault.lasts_s:.2f} s"
+
+    def pause_uploads(self, fault: Fault) -> str:
+        """The operator pauses the uploads of a topic."""
+        topic, setting = self._topics[0], "remote.log.copy.disable"
+        self._operator.alter_briefly(topic, {setting: "true"}, {setting: "false"}, fault.lasts_s)
+        return f"the uploads of {topic.name} are paused for {fault.lasts_s:.2f} s"
+
+    def disable_tiering(self, fault: Fault) -> str:
+        """The operator gives up the archived records of a topic, and later tiers it again."""
+        topic, setting = self._topics[0], "remote.storage.enable"
+
+        def excuse(_: Image, image: Image) -> None:
+            state, deleted = image.topic(topic.name), self._operator.deleted_below
+            for number in range(topic.partitions if state.configs[setting] == "false" else 0):
+                if pointer := image.archive.pointer(state.topic_id, number):
+                    place = topic.name, number
+                    deleted[place] = max(pointer.end_offset, deleted.get(place, 0))
+
+        self._world.decisions.observers.append(excuse)
+        disabled = {setting: "false", "remote.log.delete.on.disable": "true"}
+        self._operator.alter_briefly(topic, disabled, {setting: "true"}, fault.lasts_s)
+        return f"{topic.name} is not tiered for {fault.lasts_s:.2f} s"
 
     def heal(self) -> None:
         """Undo all faults."""

@@ -101,6 +101,42 @@ def _power_while_evicting(random: Random) -> Plan:
     return _tiered(plan.with_faults(tuple(faults)), 1)
 
 
+def _retention_across_tiers(random: Random) -> Plan:
+    """Retention deletes archived segments, and overtakes the uploads while they are stopped."""
+    faults = [
+        Fault(4.0, random.choice(("pause_uploads", "archive_down")), lasts_s=5.0),
+        Fault(random.uniform(3, 6), "kill", 1, lasts_s=3.0),
+        Fault(random.uniform(8, 11), "move_leader", lasts_s=3.0),
+    ]
+    plan = scene_plan(faults, _WRITER)
+    topic = plan.topics[0].with_configs({"retention.bytes": random.choice(("8000", "25000"))})
+    return _tiered(replace(plan, topics=(topic,)), 1)
+
+
+def _tiering_switched_off(random: Random) -> Plan:
+    """Tiering is switched off and on, around a failover between replicas that have evicted
+    different segments."""
+    at = random.uniform(5, 6)
+    faults = [
+        Fault(at - 2.5, "move_leader"),
+        Fault(at, "disable_tiering", lasts_s=random.uniform(0.1, 2)),
+        Fault(at + random.uniform(-0.2, 1), "kill", random.randrange(3), lasts_s=2.0),
+        Fault(at + 5, "move_leader", lasts_s=2.0),
+    ]
+    return _tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS[:2]))
+
+
+def _archive_ahead_of_leader(random: Random) -> Plan:
+    """An unclean election gives the archived offsets other records, until an operator resumes."""
+    at = random.uniform(3, 5)
+    faults = [
+        Fault(at, "kill", 2, lasts_s=5.0),
+        *[Fault(at + 4.5, "kill", 0, lasts_s=7.0)] * 2,
+        Fault(at + 10, "elect_unclean", lasts_s=random.uniform(3, 8)),
+    ]
+    return _tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS))
+
+
 ARCHIVE_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -111,5 +147,8 @@ ARCHIVE_SCENES: dict[str, Callable[[Random], Plan]] = {
         _disk_replaced,
         _interrupted_commits,
         _power_while_evicting,
+        _retention_across_tiers,
+        _tiering_switched_off,
+        _archive_ahead_of_leader,
     )
 }
