@@ -2,6 +2,7 @@
 
 import json
 from collections import Counter
+from contextlib import nullcontext
 from random import Random
 from types import SimpleNamespace
 
@@ -31,7 +32,8 @@ LIFTED = {"record.level.name", "@fields.status"}
 
 
 async def responses_of(search, **options):
-    call = list_fields(SimpleNamespace(search=search), ListFieldsRequest(**options), None)
+    searches = SimpleNamespace(admitted=nullcontext, run=search)
+    call = list_fields(searches, ListFieldsRequest(**options), None)
     return [response async for response in call]
 
 
