@@ -68,7 +68,6 @@ class PartitionArchiver:
             errors.append(context.commits.error)
         return ArchiveStatus(
             archived_bytes=pointer.size_bytes if pointer else 0,
-            local_bytes=log.size_bytes,
             archived_end_offset=pointer.end_offset if pointer else 0,
             backlog_bytes=log.retention.bytes_from(manifest.next_offset, None) if is_tiered else 0,
             backlog_ms=self._uploading.appended.age_ms(now_ms) if is_tiered else 0,

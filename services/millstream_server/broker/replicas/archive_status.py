@@ -10,9 +10,7 @@ from millstream_server.storage.model.log_key import LogKey
 class ArchiveStatus(Struct, frozen=True):
     """The state of a tiered partition that this broker leads."""
 
-    # The size of each tier. A record may be in both.
     archived_bytes: int = 0
-    local_bytes: int = 0
     archived_end_offset: int = 0
     # The disk space of the records that are not archived, sealed or not, and the age of the oldest.
     backlog_bytes: int = 0
