@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from itertools import cycle
 
 from millstream import AsyncProducer
-from tests.cluster.request_cost.versions import BenchmarkError
 from tools.benchmarks.archive.servers import Servers, create_topic, in_own_process
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.latency import RATE, send_paced
@@ -24,10 +23,12 @@ _SEALED, _TIERED = "sealed", "tiered"
 _DISTINCT_MEGABYTES = 20
 _LINES_PER_STEP = 1000
 _TOLERANCE = 0.2
+# On a busy machine the sealer hardly runs, and a phase without uploads shows nothing about them.
+_UPLOADED_MB_MIN = 10
 
 
 def measure_producers(seconds: int, repeat: int, servers: Servers, report: Report) -> None:
-    """Raises BenchmarkError."""
+    """Add the figures of both topics, and their ratios."""
     rates: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     p99s_ms: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     uploads_mb = []
@@ -46,12 +47,13 @@ def measure_producers(seconds: int, repeat: int, servers: Servers, report: Repor
                 if kind == _TIERED:
                     uploads_mb.append(servers.proxy.uploaded_bytes / 1e6)
                 wait_for_sealing(node.folder / "data", node.admin_port)
-    if max(uploads_mb) < 1:
-        raise BenchmarkError("the node uploaded nothing while the producer ran: increase SECONDS")
     for kind in rates:
         report.add(f"producer, {kind}, MB/s", *rates[kind])
         report.add(f"producer, {kind}, p99, ms", *p99s_ms[kind])
     report.add(f"producer, {_TIERED}, MB uploaded meanwhile", *uploads_mb)
+    report.at_least(
+        "MB uploaded in each phase, for a valid comparison", min(uploads_mb), _UPLOADED_MB_MIN
+    )
     report.at_least("producer's throughput, times a sealed topic's", _ratio(rates), 1 - _TOLERANCE)
     report.at_most("producer's p99, times a sealed topic's", _ratio(p99s_ms), 1 + _TOLERANCE)
 

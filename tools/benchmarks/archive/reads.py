@@ -32,7 +32,7 @@ _CONSUMED_BYTES_MAX = 2 * 10**9
 
 
 def measure_reads(megabytes: int, repeat: int, servers: Servers, report: Report) -> None:
-    """Raises BenchmarkError and WrongHitsError."""
+    """Archive a log, search it and consume it. Raises BenchmarkError and WrongHitsError."""
     facts, archived_bytes = _archive(count_in(megabytes), servers, report)
     _search(facts, archived_bytes, repeat, servers, report)
     size_bytes, rates, proxy = min(facts.size_bytes, _CONSUMED_BYTES_MAX), [], servers.proxy
