@@ -5,8 +5,8 @@ ONLY selects parts, separated by commas:
 
 - ``reads``: the cost of archiving MEGABYTES of logs, and then searches and a consumer without any
   local record. Its goals are for MEGABYTES=10000, which needs up to that much disk space.
-- ``producers``: a producer's throughput and latency on a tiered and on a sealed topic, for SECONDS
-  each.
+- ``producers``: a producer's throughput and latency on a tiered and on a sealed topic, each for at
+  least SECONDS.
 
 REPEAT is the number of runs per median. The run fails if a search returns a wrong result, but not
 if it misses a goal.

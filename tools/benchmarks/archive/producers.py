@@ -1,7 +1,7 @@
 """Compares a producer on a tiered topic with one on a sealed topic, in alternating phases.
 
 In each phase, the producer first sends as fast as it can. It then measures its latency at a low
-rate, while the node seals and uploads that backlog.
+rate, until the node has sealed and uploaded that backlog.
 """
 
 import asyncio
@@ -16,14 +16,14 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.latency import RATE, send_paced
 from tools.benchmarks.search.lines import Lines, count_in
 from tools.benchmarks.search.loading import send
-from tools.benchmarks.search.nodes import wait_for_sealing
+from tools.benchmarks.search.nodes import SEALING_TIMEOUT_S, has_backlog, wait_for_sealing
 
 _SEALED, _TIERED = "sealed", "tiered"
 # Generating lines is slower than sending them, so they repeat, though never within a row group.
 _DISTINCT_MEGABYTES = 20
 _LINES_PER_STEP = 1000
 _TOLERANCE = 0.2
-# On a busy machine the sealer hardly runs, and a phase without uploads shows nothing about them.
+# A phase with hardly any uploads shows nothing about their cost.
 _UPLOADED_MB_MIN = 10
 
 
@@ -32,8 +32,8 @@ def measure_producers(seconds: int, repeat: int, servers: Servers, report: Repor
     rates: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     p99s_ms: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     uploads_mb = []
-    # Each file is uploaded at once, so that the cost of a topic's uploads falls into its phase.
-    with servers.node(archive_upload_ms=1000) as node:
+    # Files are sealed and uploaded at once, so that this work falls into their topic's phase.
+    with servers.node(log_seal_ms=1000, archive_upload_ms=1000) as node:
         for turn in range(repeat):
             for kind in (_TIERED, _SEALED) if turn % 2 else (_SEALED, _TIERED):
                 topic = f"logs.{kind}-{turn}"
@@ -41,7 +41,7 @@ def measure_producers(seconds: int, repeat: int, servers: Servers, report: Repor
                     node.address, topic, {"remote.storage.enable": str(kind == _TIERED).lower()}
                 )
                 servers.proxy.uploaded_bytes = 0
-                rate, p99_ms = in_own_process(_phase, node.address, topic, seconds)
+                rate, p99_ms = in_own_process(_phase, node.address, node.admin_port, topic, seconds)
                 rates[kind].append(rate)
                 p99s_ms[kind].append(p99_ms)
                 if kind == _TIERED:
@@ -62,7 +62,7 @@ def _ratio(runs: dict[str, list[float]]) -> float:
     return statistics.median(runs[_TIERED]) / statistics.median(runs[_SEALED])
 
 
-def _phase(address: str, topic: str, seconds: int) -> tuple[float, float]:
+def _phase(address: str, admin_port: int, topic: str, seconds: int) -> tuple[float, float]:
     """Return the throughput in MB/s, and the p99 in milliseconds."""
     lines, sent_bytes = list(Lines(count_in(_DISTINCT_MEGABYTES))), 0
     begin_s = time.perf_counter()
@@ -77,11 +77,17 @@ def _phase(address: str, topic: str, seconds: int) -> tuple[float, float]:
 
     send(address, topic, records())
     rate = sent_bytes / 1e6 / (time.perf_counter() - begin_s)
-    return rate, asyncio.run(_p99_ms(address, topic, seconds))
+    return rate, asyncio.run(_p99_ms(address, admin_port, topic, seconds))
 
 
-async def _p99_ms(address: str, topic: str, seconds: int) -> float:
-    async with AsyncProducer(bootstrap_servers=address, linger_ms=0) as producer:
+async def _p99_ms(address: str, admin_port: int, topic: str, seconds: int) -> float:
+    latencies_s = []
+    async with (
+        AsyncProducer(bootstrap_servers=address, linger_ms=0) as producer,
+        asyncio.timeout(SEALING_TIMEOUT_S + seconds),
+    ):
         await send_paced(producer, topic, RATE // 5)
-        latencies_s = await send_paced(producer, topic, seconds * RATE)
+        while has_backlog(admin_port):  # This blocks, but no record is in flight.
+            latencies_s += await send_paced(producer, topic, RATE)
+        latencies_s += await send_paced(producer, topic, seconds * RATE)
     return 1000 * statistics.quantiles(latencies_s, n=100)[98]
