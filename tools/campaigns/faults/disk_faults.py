@@ -53,17 +53,22 @@ class ReplacedDisk(Fault):
     """F16: a broker returns with an empty data folder."""
 
     def begin(self) -> tuple[str, float]:
-        """Kill the broker for 5 to 10 s, in which it leaves every ISR."""
+        """Kill the broker for 5 to 10 s, and delete its data."""
         self._name = self.choose("broker")
         _check_others_hold_everything(self.world)
         self.hold(self._name)
         self.world.kill(self._name)
+        # The broker's workers may still be writing, so the folder first gets another name.
+        folder = self.world.data_folders()[self._name]
+        removed = folder.rename(folder.with_name(f"removed-{self.random.getrandbits(32)}"))
+        shutil.rmtree(removed, ignore_errors=True)
         return f"disk of {self._name} replaced", self.random.uniform(5, 10)
 
     def heal(self) -> bool:
-        """Delete the broker's data, and restart it."""
-        shutil.rmtree(self.world.data_folders()[self._name])
+        """Restart the broker. Until it is ready, no other disk may fail."""
         self.world.restart(self._name)
+        if not (self.world.ending or self.world.is_ready(self._name)):
+            return False
         self.world.release(self._name)
         return True
 
