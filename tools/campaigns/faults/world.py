@@ -33,8 +33,8 @@ INPUT, OUTPUT = "orders", "invoices"
 FSYNC_TOPICS = (FSYNC, INPUT, OUTPUT)
 # The replicas of the other topics are compared byte for byte.
 SEALED_TOPICS = (FSYNC, INPUT, OUTPUT)
-TIERED_TOPICS = (FSYNC, INPUT)
-_TIERING = {"remote.storage.enable": "true", "local.retention.ms": "8000"}
+# A limit by size leaves each replica a segment that can be compared with the archive.
+TIERED_TOPICS = {FSYNC: {"local.retention.ms": "8000"}, INPUT: {"local.retention.bytes": "1024"}}
 # The last partition of the page-cache topic is reserved for transactions. In the others, an
 # acknowledged record must be readable at once, which an open transaction would prevent.
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
@@ -197,7 +197,7 @@ class World:
         if topic in SEALED_TOPICS:
             configs["seal.enable"] = "true"
         if topic in TIERED_TOPICS and self.archive:
-            configs |= _TIERING
+            configs |= {"remote.storage.enable": "true", **TIERED_TOPICS[topic]}
         count = _PARTITIONS[topic.split("-")[0]]
         with Admin(bootstrap_servers=self.cluster.bootstrap_servers) as admin:
             with contextlib.suppress(TopicAlreadyExistsError):
