@@ -81,7 +81,7 @@ test: $(call named,test,suite) ## Run the test suite, or other tests, such as th
 sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.sim
 
-faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS EDN FOLDER
+faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
 mutants: setup ## Check that the simulation finds planted bugs: SEEDS FIRST_SEED JOBS ONLY RESUME

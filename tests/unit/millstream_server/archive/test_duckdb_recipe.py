@@ -1,6 +1,5 @@
 """The manual's recipe for DuckDB reads a local archive. tests/sql adds S3 and Spark."""
 
-
 import duckdb
 import pytest
 
