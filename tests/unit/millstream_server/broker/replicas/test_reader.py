@@ -22,6 +22,7 @@ NOT_FOR_CLIENTS = (
     "kafka/protocol/messages/",
 )
 ALLOWED_FUNCTIONS = {
+    "broker/replicas/tiers.py": {"archived_end"},  # It limits evictions, not reads.
     "broker/replicas/reader.py": {"end_offset"},
     # The replica notifies listeners, and a follower checks whether it has caught up.
     # It also computes the last stable offset and the age of the transaction that holds it back,
