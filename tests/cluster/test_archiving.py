@@ -33,7 +33,8 @@ class Archive:
 
     def find(self, text=""):
         keys = (listed["path"] for listed in self._client.list().collect())
-        return sorted(key for key in keys if text in key and "/probes/" not in key)
+        lasting = (key for key in keys if "/probes/" not in key and "/presence/" not in key)
+        return sorted(key for key in lasting if text in key)
 
     def get(self, key):
         return io.BytesIO(self._client.get(key).bytes())
@@ -95,7 +96,7 @@ class Node(EmbeddedNode):
 
 @contextmanager
 def running(path, settings):
-    node = Node(path, **CONFIG, **settings)
+    node = Node(path, **CONFIG | settings)
     try:
         node.start()
         with Admin(bootstrap_servers=node.address) as node.admin:
@@ -151,3 +152,41 @@ def test_a_wrong_url_and_a_restored_folder_change_nothing_in_an_archive(folder, 
         assert folder.find() == before
         assert "set-aside" in node.admin.resume_archiving(LOGS)
         wait_until(lambda: folder.lines() == ["original", "restored", "shared"], pause_s=0.1)
+
+
+@pytest.mark.parametrize("action", ["trim", "delete topic"])
+def test_a_running_copy_deletes_nothing_of_the_original(action, folder, tmp_path):
+    lines = ["first", "second"]
+    with running(tmp_path / "original", folder.settings) as node:
+        node.create_topic()
+        node.write(*lines)
+        folder.wait_until_holds(lines)
+        wait_until(lambda: not list((tmp_path / "original").rglob("*.parquet")), pause_s=0.1)
+    shutil.copytree(tmp_path / "original", tmp_path / "copy")
+    before = set(folder.find())
+
+    def presences():
+        return list((tmp_path / "archive").glob("*/*/presence/*.json"))
+
+    stale = set(presences())
+    # The copy keeps a much shorter grace period.
+    settings = folder.settings | {"archive.delete.delay.ms": 2_000}
+    with running(tmp_path / "original", settings) as node:
+        (own,) = wait_until(lambda: set(presences()) - stale)
+        with running(tmp_path / "copy", folder.settings) as copy:
+            if action == "trim":
+                copy.admin.delete_records({LOGS: 2})
+                node.wait_for_problem("resume-archiving")
+            else:
+                copy.admin.delete_topics(["logs"])
+            node.wait_for_problem("ARCHIVE_SHARED")
+            copy.wait_for_problem("ARCHIVE_SHARED")
+            later = json.loads(own.read_bytes())["sequence"] + 10
+            wait_until(lambda: json.loads(own.read_bytes())["sequence"] > later, pause_s=0.1)
+            wait_until(lambda: before <= set(folder.find()), pause_s=0.1)
+        if action == "trim":
+            node.admin.resume_archiving(LOGS)
+        node.write("third")
+        folder.wait_until_holds([*lines, "third"])
+        wait_until(lambda: presences() == [own], pause_s=0.1)
+        assert "ARCHIVE_SHARED" not in str(node.admin.describe_health())

@@ -366,6 +366,7 @@ class BrokerApp:
         context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
         self._archive_loops["broker-archives"] = Archiver(context).run
         self._archive_loops["broker-commits-uploads"] = context.commits.run
+        self._archive_loops["broker-watches-for-copies"] = context.presences.run
         self._archive_loops["broker-removes-archived-topics"] = DeletedTopics(context).run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:

@@ -89,12 +89,15 @@ class ArchiveReport(_message.Message):
     UNREADABLE_FIELD_NUMBER: _builtins.int
     CLEANUP_FAILS_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    COPY_ADDRESS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """The broker's `archive.url`."""
     problem: _builtins.str
     """Why the broker cannot use the archive, with the remedy. Empty if it can."""
     cleanup_fails: _builtins.bool
     """True if the objects of a deleted topic cannot be deleted."""
+    copy_address: _builtins.str
+    """The address of a broker in a copy of this cluster that uses the same archive, if there is one."""
     @_builtins.property
     def behind(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
         """The led partitions whose uploads fail or are overdue."""
@@ -121,10 +124,11 @@ class ArchiveReport(_message.Message):
         unreadable: _abc.Iterable[Global___ArchiveFault] | None = ...,
         cleanup_fails: _builtins.bool = ...,
         paused: _abc.Iterable[Global___ArchiveFault] | None = ...,
+        copy_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "copy_address", b"copy_address", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -35,6 +35,8 @@ class Collecting:
         if manifest.pointer is None:
             return False
         self._superseding.observe(manifest.uncollected, now_ms)
+        if not self._context.presences.copies.allow_deletion():
+            return False
         return now_ms >= self._next_ms and bool(
             self._superseding.due(now_ms) or self._abandoned.due(now_ms) or self._sweeps(now_ms)
         )

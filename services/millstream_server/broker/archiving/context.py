@@ -11,6 +11,7 @@ from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.archiving.commits import Commits
+from millstream_server.broker.archiving.presences import DeletionsSuspendedError, Presences
 from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.system.interfaces import Executor
@@ -44,6 +45,7 @@ class ArchiverContext:
         # The time between two inspections of a partition, and before the first retry.
         self.interval_ms = max(_INTERVAL_MS_MIN, min(_INTERVAL_MS_MAX, self.config.upload_ms // 16))
         self.commits = Commits(broker, self.interval_ms)
+        self.presences = Presences(broker, archive, self.interval_ms)
         self.turns = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
         # Held while temporary files exist, which limits their disk space.
         self.scratch = asyncio.Lock()
@@ -53,8 +55,12 @@ class ArchiverContext:
         listing = self.archive.store.objects(folder)
         return sorted([listed.key.removeprefix(f"{folder}/") async for listed in listing])
 
-    async def delete(self, keys: Sequence[str]) -> None:
-        """Delete objects. Raises StoreError if any of them may remain."""
+    async def delete(self, keys: Sequence[str], *, at_once: bool = False) -> None:
+        """Delete objects, if a grace period has shown no running copy of the cluster, or with
+        ``at_once``, if none is known. Raises DeletionsSuspendedError otherwise, and StoreError or
+        ServiceError if any object may remain."""
+        if keys:
+            await self.presences.check_deletion(at_once=at_once)
         errors = await self.archive.store.delete(keys) if keys else {}
         self.broker.archiving.deleted_objects += len(keys) - len(errors)
         if errors:
@@ -62,6 +68,8 @@ class ArchiverContext:
 
     def note_failure(self, retry: Retry, work: str, error: Exception, **fields: object) -> None:
         """Count a failure, delay the retry, and log the first failure of a series."""
+        if isinstance(error, DeletionsSuspendedError):
+            return  # ``Presences`` reports the copy, and the work is not due while it runs.
         self.broker.archiving.failures += 1
         reason = f"{work} failed: {error}"
         if not retry.reason:

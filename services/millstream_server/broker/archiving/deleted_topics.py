@@ -6,7 +6,7 @@ import structlog
 
 from millstream_metadata.archive import DeletedTopic
 from millstream_server.archive.garbage import GracePeriods
-from millstream_server.archive.manifests.names import PartitionFolder, root_of
+from millstream_server.archive.manifests.names import HEAD, PartitionFolder, root_of
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.rules.conflicts import foreign_heads
 from millstream_server.broker.archiving.rules.timers import Retry
@@ -37,7 +37,9 @@ class DeletedTopics:
             self._grace.observe(self._hidden, now_ms)
             due = set(self._grace.due(now_ms))
             for topic_id, topic in topics.items():
-                has_work = topic_id in due or topic_id not in self._hidden
+                hides = topic_id not in self._hidden
+                is_allowed = context.presences.copies.allow_deletion(at_once=hides)
+                has_work = is_allowed and (hides or topic_id in due)
                 if has_work and context.archive.usable and now_ms >= self._retries[topic_id].at_ms:
                     await self._try_to_remove(topic_id, topic)
             reasons = (retry.reason for retry in self._retries.values())
@@ -75,10 +77,12 @@ class DeletedTopics:
                 await forget_deleted_topics(self._cluster, [topic_id])
                 return
             published += map(folder.published_key, names)
-        await context.delete(published)
         if topic_id not in self._hidden:
+            # A copy that is not known yet can publish its heads again, but no other object.
+            await context.delete([key for key in published if key.endswith(HEAD)], at_once=True)
             self._hidden.add(topic_id)
             return
+        await context.delete(published)
         for folder in folders:
             await context.delete([*map(folder.key, await context.names_in(folder.path))])
         await context.archive.confirm()  # An unmounted share would have looked empty.

@@ -38,6 +38,7 @@ class PartitionArchiver:
         self._context = context
         self._replica = replica
         self._names = {"topic": replica.state.topic, "partition": replica.state.number}
+        self._checked_sightings = context.presences.copies.sightings
         self._working = asyncio.Lock()
         self._begin()
 
@@ -48,12 +49,22 @@ class PartitionArchiver:
         retention, trimming = Retention(manifest), Trimming(manifest)
         collecting = Collecting(manifest)
         self._steps = (
-            _Step("publishing", lambda _: not manifest.is_published, manifest.publish, Retry()),
+            _Step("publishing", self._is_publishing_due, self._publish, Retry()),
             _Step("uploading", uploading.is_due, uploading.run, Retry()),
             _Step("retention", retention.is_due, retention.run, Retry()),
             _Step("trimming", trimming.is_due, trimming.run, Retry()),
             _Step("deleting unused objects", collecting.is_due, collecting.run, Retry()),
         )
+
+    def _is_publishing_due(self, _now_ms: int) -> bool:
+        """A copy of the cluster may have removed the published head, or published its own."""
+        is_checked = self._checked_sightings == self._context.presences.copies.sightings
+        return not (is_checked and self.manifest.is_published)
+
+    async def _publish(self) -> None:
+        sightings = self._context.presences.copies.sightings
+        await self.manifest.publish()
+        self._checked_sightings = sightings
 
     def inspect(self) -> ArchiveStatus:
         """Return the partition's status. This needs no I/O, so it also works while a step hangs."""

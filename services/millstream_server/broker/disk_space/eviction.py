@@ -4,6 +4,7 @@ An eviction loses no record, so each replica decides by itself.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from functools import partial
 from itertools import starmap
@@ -23,6 +24,7 @@ from millstream_server.storage.model.retention import LogPart
 _log = structlog.get_logger()
 # Eviction begins a little before space is tight, which would slow down catch-ups.
 _FREE_FACTOR = 10 / 9
+_CONFIRM_TIMEOUT_S = 1.0
 
 
 class Eviction:
@@ -42,13 +44,25 @@ class Eviction:
         archived = [replica for key, replica in self._replicas.by_key.items() if key in pointers]
         for replica in archived:
             await self._follow_start(replica)
-        await asyncio.gather(*map(self._retain, filter(self._may_be_due, archived)))
+        if due := list(filter(self._may_be_due, archived)):
+            await self._confirm_marker()
+            await asyncio.gather(*map(self._retain, due))
         excess_bytes = self._bytes_above_limit()
         if not is_freeing:
             wanted_bytes = round(_FREE_FACTOR * tight_below_bytes(context.disk.total_bytes))
             excess_bytes = max(excess_bytes, wanted_bytes - context.disk.free_bytes)
         if excess_bytes > 0:
             await self._free(archived, excess_bytes)
+
+    async def _confirm_marker(self) -> None:
+        """Update ``allows_local_deletion``, which only a missing archive clears, not an outage.
+        An unusable archive is already being checked every few seconds."""
+        from millstream_server.archive.store.errors import StoreError
+
+        if (archive := self._context.archive) is not None and archive.usable:
+            with contextlib.suppress(StoreError, TimeoutError):
+                async with asyncio.timeout(_CONFIRM_TIMEOUT_S):
+                    await archive.confirm()
 
     async def _follow_start(self, replica: Replica) -> None:
         log = replica.log
@@ -87,6 +101,7 @@ class Eviction:
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
         if not by_key:
             return
+        await self._confirm_marker()
 
         async def describe(replica: Replica) -> list[LogPart]:
             end = evictable_end(context, replica)

@@ -10,6 +10,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.broker.monitoring.archive_usage import has_tiered_topics, resume_advice
+from millstream_server.broker.replicas.archive_status import COPY_ADVICE
 from millstream_server.cluster.health_rules import Code, Finding, Severity, examples, nodes_are
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_duration
@@ -67,6 +68,12 @@ def _check_access(reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
         if problem:
             text = f"{nodes_are(node_ids, 'broker')} unable to use the archive: {problem}"
             yield Finding(Code.ARCHIVE_UNUSABLE, Severity.WARNING, text, node_ids)
+    if address := max((report.copy_address for report in reports.values()), default=""):
+        text = (
+            "deletions from the archive are suspended, because a cluster with a broker at "
+            f"{address} also uses it, and one cluster is a copy of the other: {COPY_ADVICE}"
+        )
+        yield Finding(Code.ARCHIVE_SHARED, Severity.WARNING, text)
     failing = (node_id for node_id, report in sorted(reports.items()) if report.cleanup_fails)
     if node_ids := tuple(node_id for node_id in failing if not reports[node_id].problem):
         text = (

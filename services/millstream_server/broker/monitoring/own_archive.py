@@ -60,6 +60,7 @@ def archive_report(replicas: Replicas) -> ArchiveReport | None:
         url=context.archive.store.url,
         problem=f"{problem}; {problem.action}" if problem else "",
         cleanup_fails=bool(context.archiving.cleanup_error),
+        copy_address=context.archiving.copy_address,
     )
     faults_by_state = {
         public.ARCHIVE_STATE_PAUSED: report.paused,

@@ -6,6 +6,11 @@ from msgspec import Struct
 
 from millstream_server.storage.model.log_key import LogKey
 
+COPY_ADVICE = (
+    "keep the original running, and stop the copy or set its archive.url to a copy of the archive; "
+    "deletions continue archive.delete.delay.ms later"
+)
+
 
 class ArchiveStatus(Struct, frozen=True):
     """The state of a tiered partition that this broker leads."""
@@ -34,6 +39,8 @@ class ArchiveProgress:
         self.partitions: dict[LogKey, ArchiveStatus] = {}
         # Why the objects of a deleted topic cannot be removed.
         self.cleanup_error = ""
+        # The address of a broker in a running copy of this cluster, which suspends deletions.
+        self.copy_address = ""
         self.uploaded_segments = self.deleted_objects = self.failures = 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None

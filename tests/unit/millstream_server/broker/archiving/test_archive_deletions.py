@@ -7,6 +7,10 @@ from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
 from tests.waiting import until
 
 
+def topic_keys(brokers) -> list[str]:
+    return [key for key in brokers.keys(brokers.folder.root) if "/presence/" not in key]
+
+
 def delete_topic(brokers) -> None:
     metadata = brokers.metadata
     metadata.delete_topic(TOPIC)
@@ -90,16 +94,16 @@ async def test_a_deleted_topic_keeps_its_tombstone_until_all_objects_are_gone(br
     brokers.store.fail_next("delete", ".parquet")
     delete_topic(brokers)
     await until(lambda: not brokers.metadata.image.archive.deleted_topics)
-    assert not brokers.keys(brokers.folder.root)
+    assert not topic_keys(brokers)
 
 
 async def test_a_deleted_topic_stays_if_a_copy_of_the_cluster_uses_it(brokers):
     await brokers.archive()
     brokers.bucket.put(brokers.folder.published_key("000000000002-1-ab.head.json"), b"{}")
-    before = brokers.keys(brokers.folder.root)
+    before = topic_keys(brokers)
     delete_topic(brokers)
     await until(lambda: not brokers.metadata.image.archive.deleted_topics)
-    assert brokers.keys(brokers.folder.root) == before
+    assert topic_keys(brokers) == before
 
 
 async def test_a_sweep_deletes_only_uploads_that_cannot_be_committed(brokers):
@@ -120,3 +124,33 @@ async def test_an_archive_without_the_marker_is_not_changed(brokers):
     await brokers.trim(10)
     await brokers.inspections()
     assert brokers.bucket.objects == before
+
+
+async def test_the_marker_is_confirmed_before_an_eviction(unstarted):
+    brokers = unstarted
+    await brokers.start(check_interval_ms=NEVER_MS, delete_delay_ms=NEVER_MS)
+    await brokers.archive()
+    brokers.bucket.delete(brokers.store.marker_key)
+    await brokers.configure(local_retention_ms=1)
+    await until(lambda: "marker" in brokers.status.error)
+    await brokers.inspections()
+    assert brokers.log.local_start_offset == 0
+
+
+async def test_an_archive_that_does_not_respond_allows_evictions(unstarted):
+    brokers = unstarted
+    await brokers.start(check_interval_ms=NEVER_MS, delete_delay_ms=NEVER_MS)
+    await brokers.archive()
+    brokers.store.hold("get", "/markers/")
+    await brokers.evict()
+    assert brokers.log.local_start_offset == 10
+
+
+async def test_a_head_that_a_short_lived_copy_removed_is_published_again(unstarted):
+    brokers = unstarted
+    await brokers.start(delete_delay_ms=1_000)
+    await brokers.archive()
+    brokers.bucket.delete(*brokers.keys(brokers.folder.published_path))
+    # This presence suspends sweeps, which would also publish the head.
+    brokers.bucket.put(f"{brokers.folder.root}/presence/1-ab.json", b'{"grace_ms": 1000000}')
+    await brokers.until_published()
