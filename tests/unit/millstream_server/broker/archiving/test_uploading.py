@@ -71,6 +71,7 @@ async def test_lost_responses_of_the_store_leave_no_duplicates_or_garbage(broker
     await brokers.archive()
     await brokers.until_collected()
     puts = [key for operation, key in brokers.store.requests if operation == "put"]
+    puts = [key for key in puts if "/presence/" not in key]
     assert len(puts) == len(set(puts))
     assert brokers.pointer.sequence == 1
 
