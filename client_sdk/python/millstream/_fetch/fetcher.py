@@ -78,6 +78,8 @@ class Fetcher:
         self.changed = False
         # True if a session may have credit to grant.
         self.credit_due = False
+        # False if the application prefers an error to waiting for a disk or the archive.
+        self.retries_storage_errors = True
         # Receives the error of a denied partition, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
         self._by_key: dict[PartitionKey, Partition] = {}
@@ -325,10 +327,12 @@ class Fetcher:
         if isinstance(error, LogTruncatedError) and entry.HasField("truncated_offset"):
             error.details["truncated_offset"] = str(entry.truncated_offset)
         self.changed = True
-        if isinstance(error, StorageError) and partition.unreadable_at != partition.fetched:
+        is_unreadable = isinstance(error, StorageError)
+        retries = error.retriable and (self.retries_storage_errors or not is_unreadable)
+        if retries and is_unreadable and partition.unreadable_at != partition.fetched:
             partition.unreadable_at = partition.fetched
             _log.warning("fetching %s failed, and will be retried: %s", name, entry.message)
-        if error.retriable:
+        if retries:
             partition.avoid(session.node_id, now_ms + AVOID_MS)
             self._retry_later(partition, now_ms, error.retry_after_ms)
             return

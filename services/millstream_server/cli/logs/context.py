@@ -63,6 +63,8 @@ def groups_around(
     windows = windows_around(hits, distance)
     # A consumer group from the user's settings must not get commits from this consumer.
     with session.invocation.without_commits().consumer(_SETTINGS) as consumer:
+        # An outage of the archive must not hold back the hits.
+        consumer._client._core.fetcher.retries_storage_errors = False
         reader = _Reader(session, consumer)
         for first in range(0, len(windows), _GROUPS_PER_WRITE):
             some = windows[first : first + _GROUPS_PER_WRITE]
