@@ -15,7 +15,7 @@ from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 def apply_bind_archive(builder: ImageBuilder, command: pb.BindArchive) -> None:
     """Bind the cluster to an archive, which starts the tiering of the topics that ask for it."""
-    if builder.archive.archive_id:
+    if builder.archive.archive_id != command.replaced_id:
         raise ServiceError(Reason.VERSION_CONFLICT, "the cluster already has an archive")
     builder.archive = ArchiveState(command.archive_id)
     for topic in builder.base.topics.values():
@@ -62,6 +62,8 @@ def check_commit(
             Reason.NOT_LEADER,
             f"node {node_id} does not lead the partition in epoch {pointer.leader_epoch} any more",
         )
+    if commit.archive_id not in ("", archive.archive_id):
+        raise ServiceError(Reason.VERSION_CONFLICT, "the archive has been replaced")
     current = archive.pointer(topic.topic_id, partition.number)
     if commit.previous_head != (current.head if current else ""):
         raise ServiceError(Reason.VERSION_CONFLICT, "another manifest has been committed")

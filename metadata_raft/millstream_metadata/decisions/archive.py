@@ -16,7 +16,7 @@ def bind_archive(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
     """Store the id of the archive's marker, unless another broker was first."""
     if not (body.archive_id.isascii() and body.archive_id.isalnum()):
         raise ServiceError(Reason.INVALID_REQUEST, "archive_id must consist of letters and digits")
-    if image.archive.archive_id:
+    if image.archive.archive_id != body.replaced_id:
         return Decision(pb.ExecuteResponse())
     return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(bind_archive=body),))
 

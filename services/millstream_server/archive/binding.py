@@ -2,7 +2,8 @@
 
 The first broker writes a marker with a random id in its name, and then stores the id in the
 metadata. An unmounted share, another bucket, or a folder that the brokers do not share lacks that
-marker. A broker never recreates it.
+marker. A broker never recreates it. An operator can replace a lost archive with one that has a new
+id, and thereby a new root, so no broker touches the old objects if they return.
 """
 
 import asyncio
@@ -54,10 +55,11 @@ class ArchiveBinding:
         # change this, so that a full disk can still evict archived segments.
         self.allows_local_deletion = False
         self._cluster = cluster
+        self._random = random
         self._interval_s = check_interval_ms / 1000
         # Names this process's probe, and its marker if the cluster has none yet.
         self._own_id = random.randbytes(8).hex()
-        self._has_own_marker = False
+        self._has_spare_marker = False
         self._is_probed = False
         self._marker_error: StoreError | None = None
         self._write_error: StoreError | None = None
@@ -93,6 +95,34 @@ class ArchiveBinding:
             self._note_marker(error)
         if error is not None:
             raise error
+
+    async def replace_lost(self) -> None:
+        """Bind the cluster to a new, empty archive at the same URL. Raises ServiceError unless the
+        store responds, and lacks the current marker."""
+        try:
+            await self._replace_lost()
+        except StoreError as error:
+            message = f"the archive cannot be replaced: {error}; {error.action}"
+            raise ServiceError(Reason.INVALID_REQUEST, message) from error
+
+    async def _replace_lost(self) -> None:
+        lost_id = self._cluster.image.archive.archive_id
+        try:
+            await self.confirm()
+        except StoreError as error:
+            if error.cause is not Cause.WRONG_ARCHIVE:
+                raise
+        else:
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the archive is not lost: {self.store.url} has this cluster's marker",
+            )
+        new_id = self._random.randbytes(8).hex()
+        await self._put_marker(new_id)
+        await bind_archive(self._cluster, new_id, lost_id)
+        _log.warning("the archive was replaced", reason=f"an operator declared {lost_id} lost")
+        self._is_probed = False
+        await self.check()
 
     async def check_at_startup(self) -> None:
         """Raise ServiceError if a cluster's first archive is unusable, which is most likely a
@@ -148,22 +178,23 @@ class ArchiveBinding:
         image = self._cluster.image
         key = marker_key(image.cluster_id, self._own_id)
         if archive_id := image.archive.archive_id:
-            # Another broker's marker won, and the id in the metadata never changes.
-            if self._has_own_marker and archive_id != self._own_id:
-                self._has_own_marker = bool(await self.store.delete([key]))
+            if archive_id == self._own_id:
+                self._has_spare_marker = False
+            elif self._has_spare_marker:  # Another broker's marker won.
+                self._has_spare_marker = bool(await self.store.delete([key]))
         elif image.metadata_version >= ARCHIVE_VERSION:
-            marker = {
-                "version": _MARKER_VERSION,
-                "cluster_id": image.cluster_id,
-                "archive_id": self._own_id,
-            }
-            self._has_own_marker = True
-            await self.store.put(key, msgspec.json.encode(marker))
+            self._has_spare_marker = True
+            await self._put_marker(self._own_id)
             try:
                 await bind_archive(self._cluster, self._own_id)
             except ServiceError as error:
                 _log.warning("cannot store the archive's id in the metadata yet", reason=str(error))
                 await asyncio.sleep(min(_RETRY_S, self._interval_s))
+
+    async def _put_marker(self, archive_id: str) -> None:
+        cluster_id = self._cluster.image.cluster_id
+        marker = {"version": _MARKER_VERSION, "cluster_id": cluster_id, "archive_id": archive_id}
+        await self.store.put(marker_key(cluster_id, archive_id), msgspec.json.encode(marker))
 
     def _note_marker(self, error: StoreError | None) -> None:
         self._marker_error = error

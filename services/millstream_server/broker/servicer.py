@@ -268,8 +268,13 @@ BROKER_SERVICE = Service(
         "ResumeArchiving",
         BrokerServicer.resume_archiving,
         Operation.DELETE,
-        lambda request: topics([request.topic]),
-        audit=Audit(details=lambda request, names: {"partition": request.partition}),
+        lambda request: [*topics([request.topic]), *([CLUSTER] if request.archive_is_lost else [])],
+        audit=Audit(
+            details=lambda request, names: {
+                "partition": request.partition,
+                "archive_is_lost": request.archive_is_lost,
+            }
+        ),
     ),
     Row(
         "DescribeLogDirs",

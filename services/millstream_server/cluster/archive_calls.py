@@ -24,11 +24,12 @@ class PointerCommit(Struct, frozen=True):
     previous_head: str
     pointer: ArchivePointer
     resumes: bool = False
+    archive_id: str = ""
 
 
-async def bind_archive(plane: MetadataPlane, archive_id: str) -> str:
+async def bind_archive(plane: MetadataPlane, archive_id: str, replaced_id: str = "") -> str:
     """Propose the id of a new marker, and return the cluster's id. The first proposal wins."""
-    binding = command_pb.BindArchive(archive_id=archive_id)
+    binding = command_pb.BindArchive(archive_id=archive_id, replaced_id=replaced_id)
     await _execute(plane, pb.ExecuteRequest(bind_archive=binding))
     return plane.image.archive.archive_id
 
@@ -49,6 +50,7 @@ async def commit_pointers(
                 pointer=commit.pointer.record(commit.topic_id, commit.partition),
                 previous_head=commit.previous_head,
                 resumes=commit.resumes,
+                archive_id=commit.archive_id,
             )
         response = await _execute(plane, pb.ExecuteRequest(commit_archive_pointers=batch))
         errors += [

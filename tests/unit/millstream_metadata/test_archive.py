@@ -27,6 +27,14 @@ def test_the_first_binding_wins(metadata):
     assert images.apply(before, images.command(bind_archive={"archive_id": "b2"})).image is before
 
 
+def test_a_replaced_archive_loses_its_pointers_and_rejects_late_commits(metadata):
+    for archive_id in ("b2", "c3"):
+        metadata.execute(bind_archive={"archive_id": archive_id, "replaced_id": "a1"})
+        assert metadata.image.archive == ArchiveState("b2")
+    assert metadata.commit({**commit_of(), "archive_id": "a1"}) == ["VERSION_CONFLICT"]
+    assert metadata.commit({**commit_of(), "archive_id": "b2"}) == [""]
+
+
 def test_a_cluster_with_older_nodes_cannot_be_bound():
     image = ArchiveMetadata(version=ARCHIVE_VERSION - 1).image
     applied = images.apply(image, images.command(bind_archive={"archive_id": "a1"}))

@@ -407,13 +407,16 @@ class AsyncAdmin:
         """
         return await _offsets.delete_records(self._operation(), before)
 
-    async def resume_archiving(self, partition: TopicPartition) -> str:
+    async def resume_archiving(
+        self, partition: TopicPartition, *, archive_is_lost: bool = False
+    ) -> str:
         """Resume uploads that stopped because the archive contradicts the partition's log.
 
         The contradicting segments leave the topic, but their objects are kept. The result describes
-        the change, and is empty if the uploads had not stopped.
+        the change, and is empty if the uploads had not stopped. ``archive_is_lost`` first replaces
+        the archive of all topics with an empty one, if the leader does not find its marker.
         """
-        return await _topics.resume_archiving(self._operation(), *partition)
+        return await _topics.resume_archiving(self._operation(), *partition, archive_is_lost)
 
     async def list_offsets(
         self,

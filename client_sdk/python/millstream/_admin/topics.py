@@ -174,9 +174,13 @@ async def confirm_retention(operation: Operation, settings: Mapping[str, int]) -
     await operation.call(methods.CONFIRM_RETENTION, pb.ConfirmRetentionRequest(settings=settings))
 
 
-async def resume_archiving(operation: Operation, topic: str, partition: int) -> str:
+async def resume_archiving(
+    operation: Operation, topic: str, partition: int, archive_is_lost: bool
+) -> str:
     """Resume the stopped uploads of a partition."""
-    request = broker_pb.ResumeArchivingRequest(topic=topic, partition=partition)
+    request = broker_pb.ResumeArchivingRequest(
+        topic=topic, partition=partition, archive_is_lost=archive_is_lost
+    )
     return (await operation.call(methods.RESUME_ARCHIVING, request)).outcome
 
 

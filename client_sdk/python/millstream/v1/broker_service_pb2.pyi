@@ -1499,22 +1499,28 @@ class ResumeArchivingRequest(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     PARTITION_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
+    ARCHIVE_IS_LOST_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
     """Partition number."""
     forwarded: _builtins.bool
     """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
+    archive_is_lost: _builtins.bool
+    """First replaces the lost archive of the whole cluster with an empty one. This also needs DELETE on the cluster, and fails if the
+    leader finds the archive's marker.
+    """
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
         partition: _builtins.int = ...,
         forwarded: _builtins.bool = ...,
+        archive_is_lost: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_is_lost", b"archive_is_lost", "forwarded", b"forwarded", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

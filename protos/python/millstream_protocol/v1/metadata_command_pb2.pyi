@@ -2296,16 +2296,20 @@ class BindArchive(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ARCHIVE_ID_FIELD_NUMBER: _builtins.int
+    REPLACED_ID_FIELD_NUMBER: _builtins.int
     archive_id: _builtins.str
     """The random id of the archive's marker."""
+    replaced_id: _builtins.str
+    """The id of the lost archive that this one replaces, if any. Its pointers and tombstones are removed."""
     def __init__(
         self,
         *,
         archive_id: _builtins.str = ...,
+        replaced_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_id", b"archive_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_id", b"archive_id", "replaced_id", b"replaced_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2348,10 +2352,13 @@ class ArchivePointerCommit(_message.Message):
     POINTER_FIELD_NUMBER: _builtins.int
     PREVIOUS_HEAD_FIELD_NUMBER: _builtins.int
     RESUMES_FIELD_NUMBER: _builtins.int
+    ARCHIVE_ID_FIELD_NUMBER: _builtins.int
     previous_head: _builtins.str
     """The head of the current pointer. Empty for the first commit."""
     resumes: _builtins.bool
     """An operator has resolved a conflict, so the sequence number may jump and the end offset may decrease."""
+    archive_id: _builtins.str
+    """The id of the archive that has the manifest. If it is set, it must be the cluster's."""
     @_builtins.property
     def pointer(self) -> Global___ArchivePointerRecord:
         """The new pointer. Its leader epoch must be the partition's current one."""
@@ -2362,10 +2369,11 @@ class ArchivePointerCommit(_message.Message):
         pointer: Global___ArchivePointerRecord | None = ...,
         previous_head: _builtins.str = ...,
         resumes: _builtins.bool = ...,
+        archive_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["pointer", b"pointer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["pointer", b"pointer", "previous_head", b"previous_head", "resumes", b"resumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_id", b"archive_id", "pointer", b"pointer", "previous_head", b"previous_head", "resumes", b"resumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

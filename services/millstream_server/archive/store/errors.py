@@ -24,7 +24,8 @@ class Cause(Enum):
     CORRUPT = "restore the object from a backup or from an earlier version"
     WRONG_ARCHIVE = (
         "mount the share, and set archive.url to the same archive on every broker; to move an "
-        "archive, copy all of it; if it never held records, create the marker as an empty file"
+        "archive, copy all of it; if it is lost for good, run "
+        "`millstream topic resume-archiving TOPIC --archive-is-lost`"
     )
     MISCONFIGURED = "correct the settings or the environment variables"
     FAILED = "check the storage service"

@@ -64,8 +64,11 @@ class FolderStore(ObjectStore):
         self._writers.close()
 
     async def _write(self, key: str, source: Source) -> None:
+        job = partial(_write, key, source, bool(self.marker_key))
+        # The marker of an archive that replaces a lost one is written to an empty folder.
+        is_marker = posixpath.basename(posixpath.dirname(key)) == "markers"
         try:
-            await self._run(self._writers, partial(_write, key, source, bool(self.marker_key)))
+            await self._run(self._writers, job, needs_marker=not is_marker)
         except _SourceReadError as error:
             raise error.args[0] from None
 

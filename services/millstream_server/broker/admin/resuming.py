@@ -30,17 +30,23 @@ class Resuming:
             call = forward(
                 self._peers.stub(routing.image, leader_id).ResumeArchiving,
                 pb.ResumeArchivingRequest(
-                    topic=topic.name, partition=request.partition, forwarded=True
+                    topic=topic.name,
+                    partition=request.partition,
+                    forwarded=True,
+                    archive_is_lost=request.archive_is_lost,
                 ),
                 caller,
                 context.config.forward_timeout_ms / 1000,
                 if_unimplemented=f"broker {leader_id} runs a version that has no archive",
             )
             return await unless_fenced(call, leader_id, lambda: routing.image)
-        if context.archiving.resume is None:
+        if context.archive is None or context.archiving.resume is None:
             raise ServiceError(
                 Reason.INVALID_CONFIG, f"the leader, broker {context.node_id}, has no archive.url"
             )
+        await context.cluster.read_barrier()  # Another broker may have replaced the archive.
         replica = self._replicas.find(topic.topic_id, request.partition)
         replica.check_readable()
+        if request.archive_is_lost:
+            await context.archive.replace_lost()
         return pb.ResumeArchivingResponse(outcome=await context.archiving.resume(replica.log.key))

@@ -1,5 +1,9 @@
 """Resolves a conflict between a log and the archive in favor of the log, at an operator's order."""
 
+from itertools import groupby
+
+from msgspec.structs import replace
+
 from millstream_server.archive.manifests.changes import Change
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, decode_head
 from millstream_server.broker.archiving.led_manifest import LedManifest
@@ -8,6 +12,7 @@ from millstream_server.broker.archiving.rules.conflicts import (
     resolve,
     sequence_of,
 )
+from millstream_server.broker.archiving.salvaging import find_loss, salvage
 from millstream_server.broker.archiving.set_aside import SET_ASIDE, set_aside
 from millstream_server.broker.archiving.transfers import Transfers
 
@@ -21,12 +26,25 @@ async def resume(manifest: LedManifest) -> str:
     count = 0
     # A later head descends from this cluster's, whose objects its writer may have deleted.
     if newest is None or newest.sequence == own_sequence:
-        head = await manifest.head()
         rivals = [segment async for segment in manifest.segments(newest)]
         for segment in rivals:
             if sequence_of(segment.parquet.name) == own_sequence:
                 await set_aside(manifest, newest, [segment])
                 count += 1
+        if pointer and await find_loss(manifest):
+            head, unlisted_count = await salvage(manifest, pointer)
+            count += unlisted_count
+        else:
+            head = await manifest.head()
+    elif own := await _intact_head(manifest):
+        # A trim that the other cluster has committed must not delete this cluster's records.
+        head = replace(own, sequence=newest.sequence, superseded=())
+        shared = {segment async for segment in manifest.segments(own)}
+        theirs = [segment async for segment in manifest.segments(newest)]
+        for is_shared, run in groupby(theirs, shared.__contains__):
+            if not is_shared:
+                await set_aside(manifest, newest, rivals := list(run))
+                count += len(rivals)
     # Copies of a cluster use the same leader epochs for different records, so the epochs prove
     # nothing beyond this cluster's own pointer.
     log = manifest.history
@@ -48,6 +66,17 @@ async def resume(manifest: LedManifest) -> str:
     )
     await manifest.commit(head if kept else None, change, manifest.new_stem(head), resumes=True)
     return _describe(manifest, count + len(dropped), log.start_offset)
+
+
+async def _intact_head(manifest: LedManifest) -> Head | None:
+    """Return the committed head, if all objects that the log needs of it still exist."""
+    if await find_loss(manifest) or (head := await manifest.head()) is None:
+        return None
+    needed = {page.page.name for page in head.pages}
+    async for segment in manifest.segments(head, manifest.replica.log.start_offset):
+        needed.update(segment.names)
+    is_intact = needed.issubset(await manifest.context.names_in(manifest.folder.path))
+    return head if is_intact else None
 
 
 async def _foreign_head(manifest: LedManifest) -> Head | None:

@@ -6,8 +6,11 @@ objects until an operator deletes it.
 
 from collections.abc import Iterable, Sequence
 
+from msgspec import DecodeError, json
+
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
+    CorruptManifestError,
     Head,
     Page,
     decode_page,
@@ -16,6 +19,8 @@ from millstream_server.archive.manifests.format import (
 from millstream_server.broker.archiving.led_manifest import LedManifest
 
 SET_ASIDE = ".set-aside.json"
+# Such a list has only the names of objects, because their entries may be lost.
+_UNLISTED = f".names{SET_ASIDE}"
 
 
 async def set_aside(
@@ -34,6 +39,12 @@ async def set_aside(
         await context.archive.store.put(key, encode(page))
 
 
+async def set_aside_unlisted(manifest: LedManifest, head: Head, names: Sequence[str]) -> None:
+    """Pin objects by their names. Raises StoreError."""
+    key = manifest.folder.published_key(f"{manifest.new_stem(head)}{_UNLISTED}")
+    await manifest.context.archive.store.put(key, json.encode(names))
+
+
 async def pinned_names(manifest: LedManifest, published: Iterable[str]) -> set[str]:
     """Return the objects that must not be deleted, given the names in the published folder. Raises
     StoreError and CorruptManifestError."""
@@ -41,6 +52,14 @@ async def pinned_names(manifest: LedManifest, published: Iterable[str]) -> set[s
     for name in published:
         if name.endswith(SET_ASIDE):
             data = await manifest.context.archive.store.get(manifest.folder.published_key(name))
-            for segment in decode_page(data).segments:
-                pinned.update(segment.names)
+            pinned.update(_decode_names(name, data))
     return pinned
+
+
+def _decode_names(list_name: str, data: bytes) -> list[str]:
+    if not list_name.endswith(_UNLISTED):
+        return [name for segment in decode_page(data).segments for name in segment.names]
+    try:
+        return json.decode(data, type=list[str])
+    except (DecodeError, UnicodeDecodeError) as error:
+        raise CorruptManifestError(f"{list_name}: {error}") from None

@@ -159,3 +159,46 @@ def test_an_unmounted_archive_is_reported_with_its_backlog(topic, admin, folder)
     away.rename(folder)
     topic.wait_until_evicted()
     wait_until(lambda: not admin.describe_health().findings)
+
+
+def test_context_in_an_unmounted_archive_fails_without_retries(topic, cluster, folder, capsys):
+    topic.pause()
+    away = folder.rename(folder.with_name("away"))
+    try:
+        code = main(["search", topic.name, "line", "-C", "1", "-b", cluster.bootstrap_servers])
+    finally:
+        away.rename(folder)
+    out, err = capsys.readouterr()
+    assert (code, "line 0" in out) == (2, True)
+    assert f"could not be read: offset {RECORDS - 1} cannot be read from the archive" in err
+
+
+class TestLostArchive:
+    """Has its own cluster, because all topics lose their archived records."""
+
+    @pytest.fixture
+    def cluster(self, tmp_path):
+        (tmp_path / "archive").mkdir()
+        with Cluster(config=archive_settings(tmp_path / "archive")) as running:
+            yield running
+
+    def test_health_names_the_command_that_starts_an_empty_archive(self, cluster, run, tmp_path):
+        settings = {"bootstrap.servers": cluster.bootstrap_servers}
+        command, folder = "resume-archiving logs.a --archive-is-lost", tmp_path / "archive"
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            topic, _ = (TieredTopic(admin, settings, name) for name in ("logs.a", "logs.b"))
+            assert "is not lost" in run(f"{command} -y", code=1)
+            folder.rename(tmp_path / "away")
+            topic.append()
+            wait_until(lambda: finding(admin, "ARCHIVE_UNUSABLE"))
+            assert "create the folder" in run(f"{command} -y", code=67)
+            folder.mkdir()
+            wait_until(lambda: "--archive-is-lost" in finding(admin, "ARCHIVE_UNUSABLE"))
+            assert "ALL topics" in run(f"{command} --dry-run")
+            assert "pass --yes" in run(command, code=1)
+            assert not any(folder.iterdir())
+            assert f"now starts at offset {RECORDS}" in run(f"{command} -y")
+            topic.wait_until_evicted()
+            assert "logs.b`" in wait_until(lambda: finding(admin, "ARCHIVE_STOPPED"))
+            run("resume-archiving logs.b -y")
+            wait_until(lambda: not admin.describe_health().findings)

@@ -100,3 +100,23 @@ def resolve(log: LogHistory, segments: Sequence[ArchivedSegment]) -> Resolution:
     if not start_offset <= log.local_start_offset <= agreed:
         return Resolution(log.local_start_offset, 0)
     return Resolution(start_offset, count, range(kept_end, log.local_start_offset))
+
+
+def longest_run(log: LogHistory, found: Iterable[ArchivedSegment]) -> list[ArchivedSegment]:
+    """Return the consecutive segments that agree with the log, and extend the leader's disk back
+    the furthest. ``found`` may have gaps and overlaps."""
+    # The start offset and the last segment of the best run, by its end offset.
+    starts: dict[int, int] = {}
+    lasts: dict[int, ArchivedSegment] = {}
+    for segment in sorted(found, key=lambda segment: segment.base_offset):
+        base, end = segment.base_offset, segment.end_offset
+        start = starts.get(base, max(base, log.start_offset))
+        agrees = _agreed_end(log, range(base, end), segment.epochs) == end
+        if agrees and base < end and start < starts.get(end, end):
+            starts[end], lasts[end] = start, segment
+    ends = (end for end, start in starts.items() if start <= log.local_start_offset <= end)
+    offset, run = min(ends, key=lambda end: (starts[end], -end), default=-1), []
+    while offset in lasts:
+        run.append(lasts[offset])
+        offset = run[-1].base_offset
+    return run[::-1]

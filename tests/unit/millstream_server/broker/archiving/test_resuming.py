@@ -3,6 +3,10 @@
 import json
 import shutil
 
+import pytest
+
+from millstream_protocol.errors import ServiceError
+from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.broker.archiving.set_aside import SET_ASIDE
 from tests.fakes.archiving_brokers import TOPIC, ArchivingBrokers
 from tests.waiting import until
@@ -85,3 +89,50 @@ async def test_a_restored_copy_takes_its_records_from_the_merged_segment(brokers
         assert rows_set_aside(copy) == brokers.lines
     finally:
         await copy.stop()
+
+
+async def test_a_lost_archive_is_replaced_and_stays_untouched_if_it_returns(brokers):
+    await brokers.archive()
+    await brokers.evict()
+    await brokers.configure(local_retention_ms=-2)
+    await brokers.archive(2)
+    await brokers.until_collected()
+    with pytest.raises(ServiceError, match="not lost"):
+        await brokers.context.archive.replace_lost()
+    old = dict(brokers.bucket.objects)
+    for key in old:
+        brokers.bucket.delete(key)
+    await brokers.context.archive.replace_lost()
+    for key, data in old.items():
+        await brokers.store.put(key, data)
+    brokers.folder = PartitionFolder.of(brokers.metadata.image, *brokers.key)
+    assert "now starts at offset 10" in await resume(brokers)
+    await brokers.until_published(10)
+    await brokers.evict()
+    await brokers.trim(30)
+    await brokers.until_published(30)
+    await brokers.until_collected()
+    assert old.items() <= brokers.bucket.objects.items()
+
+
+@pytest.mark.parametrize(("part", "start_offset"), [("head", 0), ("page", 20)])
+async def test_a_lost_manifest_is_rebuilt_and_no_segment_is_deleted(brokers, part, start_offset):
+    for _ in range(4):
+        await brokers.archive()
+        await brokers.evict()
+        await brokers.configure(local_retention_ms=-2)
+    await brokers.archive()
+    await brokers.until_collected()
+    await brokers.stop()
+    head, segments, folder = brokers.head(), brokers.segments(), brokers.folder
+    name = (head if part == "head" else head["pages"][0]["page"])["name"]
+    brokers.bucket.delete(folder.key(name))
+    brokers.bucket.delete(folder.published_key(name))
+    await brokers.start()
+    await brokers.elect(1)
+    await until(lambda: name in brokers.status.conflict)
+    assert SET_ASIDE in await resume(brokers)
+    await brokers.until_published(start_offset)
+    await until(lambda: not any(key.endswith(".page.json") for key in brokers.garbage()))
+    assert (brokers.log.start_offset, brokers.status.conflict) == (start_offset, "")
+    assert brokers.rows(segments) == brokers.lines
