@@ -33,7 +33,7 @@ async def test_an_unclean_election_stops_archiving_and_loses_no_archived_record(
     await brokers.archive(text="lost")
     await brokers.nodes[1].stop()
     lost, brokers.lines = brokers.lines[10:], brokers.lines[:10]
-    before = dict(brokers.bucket.objects)
+    before = brokers.keys(brokers.folder.path), brokers.head()
     await brokers.start(2)
     await brokers.elect(2)
     await until(lambda: "beyond the log end offset 10" in brokers.status.conflict)
@@ -41,7 +41,7 @@ async def test_an_unclean_election_stops_archiving_and_loses_no_archived_record(
     await brokers.elect(2)
     await until(lambda: "leader epoch 1 in the archive" in brokers.status.conflict)
     await brokers.inspections()
-    assert brokers.bucket.objects == before
+    assert (brokers.keys(brokers.folder.path), brokers.head()) == before
 
     assert "continues at offset 10" in await resume(brokers)
     await brokers.until_published()
