@@ -39,6 +39,7 @@ class LedManifest:
         self._cluster = context.broker.cluster
         self._archive = context.archive
         self.folder = PartitionFolder.of(self._cluster.image, *replica.log.key)
+        self._archive_id = self._cluster.image.archive.archive_id
         # The head that is known to be published, and the commits whose garbage it lists.
         self._published = ""
         self._superseding: list[int] = []
@@ -51,7 +52,7 @@ class LedManifest:
 
     @property
     def is_led(self) -> bool:
-        """True until this broker learns that the leader epoch is over."""
+        """True until this broker learns that the leader epoch is over, or the archive replaced."""
         replica = self.replica
         state = self._cluster.image.partition(*replica.log.key)
         return (
@@ -59,6 +60,7 @@ class LedManifest:
             and state.leader_epoch == replica.state.leader_epoch == self.leader_epoch
             and replica.state.leading
             and replica.online
+            and self._cluster.image.archive.archive_id == self._archive_id
             and self.context.replicas.by_key.get(replica.log.key) is replica
         )
 
@@ -207,7 +209,9 @@ class LedManifest:
             await self._archive.store.put(folder.key(name), data)
         self.check_led()
         await context.commits.commit(
-            PointerCommit(*self.replica.log.key, previous, revision.pointer, resumes)
+            PointerCommit(
+                *self.replica.log.key, previous, revision.pointer, resumes, self._archive_id
+            )
         )
         context.broker.archiving.uploaded_segments += len(change.segments)
         await self._publish(revision.head, revision.objects[revision.head.name])

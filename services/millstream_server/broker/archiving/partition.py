@@ -2,17 +2,21 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import NamedTuple
 
 import structlog
 
+from millstream_protocol.errors import ServiceError
+from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.archiving.collecting import Collecting
 from millstream_server.broker.archiving.context import ArchiverContext
-from millstream_server.broker.archiving.led_manifest import LedManifest
+from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
 from millstream_server.broker.archiving.resuming import resume
 from millstream_server.broker.archiving.retention import Retention
 from millstream_server.broker.archiving.rules.conflicts import ConflictError
 from millstream_server.broker.archiving.rules.timers import Retry
+from millstream_server.broker.archiving.salvaging import find_loss
 from millstream_server.broker.archiving.trimming import Trimming
 from millstream_server.broker.archiving.uploading import Uploading
 from millstream_server.broker.replicas.archive_status import ArchiveStatus
@@ -45,6 +49,8 @@ class PartitionArchiver:
     def _begin(self) -> None:
         self.manifest = manifest = LedManifest(self._context, self._replica)
         self._conflict = ""
+        # Unlike a conflict, a lost manifest lets the steps retry, because it may be restored.
+        self._loss = ""
         self._uploading = uploading = Uploading(manifest)
         retention, trimming = Retention(manifest), Trimming(manifest)
         collecting = Collecting(manifest)
@@ -74,6 +80,8 @@ class PartitionArchiver:
         if reason := manifest.contradiction():
             self._stop(reason)
         self._uploading.observe(now_ms)
+        if not any(step.retry.reason for step in self._steps):
+            self._loss = ""
         errors = [str(context.archive.problem or ""), *(step.retry.reason for step in self._steps)]
         if self._working.locked():
             errors.append(context.commits.error)
@@ -86,7 +94,7 @@ class PartitionArchiver:
             is_paused=self._replica.settings.uploads_paused,
             stores_deleted_records=manifest.stores_deleted_records,
             error=next(filter(None, errors), ""),
-            conflict=self._conflict,
+            conflict=self._conflict or self._loss,
         )
 
     def has_work(self) -> bool:
@@ -130,6 +138,9 @@ class PartitionArchiver:
                 self._replica.note_failure(error)
             if self.manifest.is_led:
                 self._context.note_failure(step.retry, step.name, error, **self._names)
+            if isinstance(error, StoreError) and error.cause in LOST:
+                with suppress(StoreError, ServiceError):
+                    self._loss = await find_loss(self.manifest)
         else:
             step.retry.clear()
 
@@ -146,10 +157,10 @@ class PartitionArchiver:
 
     async def resume(self) -> str:
         """Resolve the conflict, and describe the result. Return an empty string without one."""
-        if not self._conflict:
+        if not self.inspect().conflict:
             return ""
         async with self._working:
-            if not self._conflict:
+            if not self.inspect().conflict:
                 return ""
             result = await resume(self.manifest)
             self.manifest.check_led()
