@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import shutil
 from contextlib import contextmanager
 
@@ -33,7 +34,7 @@ class Archive:
 
     def find(self, text=""):
         keys = (listed["path"] for listed in self._client.list().collect())
-        lasting = (key for key in keys if "/probes/" not in key and "/presence/" not in key)
+        lasting = (key for key in keys if not re.search(r"probes/|presence/|uploading/", key))
         return sorted(key for key in lasting if text in key)
 
     def get(self, key):
