@@ -80,8 +80,9 @@ class S3Bucket:
 class S3Server:
     """A running MinIO server."""
 
-    def __init__(self, data: Path, endpoint: str) -> None:
+    def __init__(self, data: Path, endpoint: str, pid: int) -> None:
         self.endpoint = endpoint
+        self.pid = pid
         self._data = data
         self._numbers = itertools.count(1)
 
@@ -98,7 +99,7 @@ class S3Server:
             with _start(folder, address) as process:
                 try:
                     if _becomes_ready(process, folder / "minio.log", address):
-                        yield cls(folder / "data", f"http://{address}")
+                        yield cls(folder / "data", f"http://{address}", process.pid)
                         return
                 finally:
                     process.kill()

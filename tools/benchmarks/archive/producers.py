@@ -32,6 +32,7 @@ def measure_producers(seconds: int, repeat: int, servers: Servers, report: Repor
     rates: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     p99s_ms: dict[str, list[float]] = {_SEALED: [], _TIERED: []}
     uploads_mb = []
+    servers.yield_processors()
     # Files are sealed and uploaded at once, so that this work falls into their topic's phase.
     with servers.node(log_seal_ms=1000, archive_upload_ms=1000) as node:
         for turn in range(repeat):

@@ -4,7 +4,7 @@ import multiprocessing
 import os
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -24,6 +24,17 @@ class Servers:
     folder: Path
     bucket: S3Bucket
     proxy: StoreProxy
+    minio_pid: int
+
+    def yield_processors(self) -> None:
+        """Let MinIO and the proxy use only idle processors, because a real store does not compete
+        with the node. This has no effect without Linux's /proc."""
+        with suppress(FileNotFoundError):  # Linux may divide CPU time among sessions first.
+            Path(f"/proc/{self.minio_pid}/autogroup").write_text("19")
+        for pid in (self.minio_pid, os.getpid()):
+            for thread in Path(f"/proc/{pid}/task").glob("*"):
+                if int(thread.name) != os.getpid():  # The node and the clients inherit from it.
+                    os.sched_setscheduler(int(thread.name), os.SCHED_IDLE, os.sched_param(0))
 
     @contextmanager
     def node(self, **settings: Any) -> Iterator[EmbeddedNode]:
@@ -50,7 +61,7 @@ def running_servers(delay_ms: int) -> Iterator[Servers]:
         for name in [name for name in os.environ if name.startswith("AWS_")]:
             del os.environ[name]
         os.environ.update(bucket.environment)
-        yield Servers(Path(folder, "node"), bucket, proxy)
+        yield Servers(Path(folder, "node"), bucket, proxy, minio.pid)
 
 
 def create_topic(address: str, name: str, configs: Mapping[str, str]) -> None:
