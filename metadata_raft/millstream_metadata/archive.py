@@ -1,4 +1,4 @@
-"""What the metadata knows about the archive: its id, and one pointer for each partition.
+"""The archive in the metadata: its id, and one pointer for each partition.
 
 Pointers are separate from the partitions, so a commit changes no epoch and notifies no client. A
 snapshot stores this state as an ``ArchiveRecord``.
