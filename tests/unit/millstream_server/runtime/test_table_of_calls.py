@@ -47,6 +47,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ),
     ("DeleteRecords", {"deletions": [{"topic": "a"}, {"topic": "b"}]}, "DELETE", [A, B]),
     ("ResumeArchiving", {"topic": "a"}, "DELETE", [A]),
+    ("ResumeArchiving", {"topic": "a", "archive_is_lost": True}, "DELETE", [A, CLUSTER]),
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
     ("ListFields", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("ListPatterns", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
