@@ -3019,7 +3019,10 @@ type ResumeArchivingRequest struct {
 	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
-	Forwarded     bool `protobuf:"varint,3,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
+	Forwarded bool `protobuf:"varint,3,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
+	// First replaces the lost archive of the whole cluster with an empty one. This also needs DELETE on the cluster, and fails if the
+	// leader finds the archive's marker.
+	ArchiveIsLost bool `protobuf:"varint,4,opt,name=archive_is_lost,json=archiveIsLost,proto3" json:"archive_is_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3071,6 +3074,13 @@ func (x *ResumeArchivingRequest) GetPartition() uint32 {
 func (x *ResumeArchivingRequest) GetForwarded() bool {
 	if x != nil {
 		return x.Forwarded
+	}
+	return false
+}
+
+func (x *ResumeArchivingRequest) GetArchiveIsLost() bool {
+	if x != nil {
+		return x.ArchiveIsLost
 	}
 	return false
 }
@@ -3381,11 +3391,12 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x06 \x01(\x04R\x0elogStartOffset\x12$\n" +
 	"\x0elog_end_offset\x18\a \x01(\x04R\flogEndOffset\x12*\n" +
 	"\x11synced_end_offset\x18\b \x01(\x04R\x0fsyncedEndOffset\x12%\n" +
-	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason\"j\n" +
+	"\x0eoffline_reason\x18\t \x01(\tR\rofflineReason\"\x92\x01\n" +
 	"\x16ResumeArchivingRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1c\n" +
-	"\tforwarded\x18\x03 \x01(\bR\tforwarded\"3\n" +
+	"\tforwarded\x18\x03 \x01(\bR\tforwarded\x12&\n" +
+	"\x0farchive_is_lost\x18\x04 \x01(\bR\rarchiveIsLost\"3\n" +
 	"\x17ResumeArchivingResponse\x12\x18\n" +
 	"\aoutcome\x18\x01 \x01(\tR\aoutcome*J\n" +
 	"\x04Acks\x12\x14\n" +
