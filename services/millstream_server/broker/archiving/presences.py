@@ -65,18 +65,20 @@ class Presences:
                 await asyncio.sleep(self._interval_ms / 1000)
                 continue
             own = Presence(sequence, self._grace_ms, f"{node.host}:{node.port}")
+            reason = ""
             try:
-                try:
-                    await store.put(f"{self._folder}/{_name(node)}", msgspec.json.encode(own))
-                finally:  # A full archive rejects writes, and needs deletions all the more.
-                    if self._cluster.in_session():
-                        await self._observe(age_ms_max=0)
-                        await self._remove_stale()
-                is_failing = False
+                await store.put(f"{self._folder}/{_name(node)}", msgspec.json.encode(own))
+            except StoreError as error:  # A full archive rejects writes, but needs deletions.
+                reason = str(error)
+            try:
+                if self._cluster.in_session():
+                    await self._observe(age_ms_max=0)
+                    await self._remove_stale()
             except (StoreError, ServiceError) as error:
-                if not is_failing:
-                    _log.warning("cannot check for copies of this cluster", reason=str(error))
-                is_failing = True
+                reason = str(error)
+            if reason and not is_failing:
+                _log.warning("cannot check for copies of this cluster", reason=reason)
+            is_failing = bool(reason)
             await asyncio.sleep(self._period_ms / 1000)
 
     async def check_deletion(self, *, at_once: bool) -> None:

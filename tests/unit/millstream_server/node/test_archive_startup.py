@@ -64,7 +64,8 @@ async def test_only_an_archive_that_was_never_used_prevents_the_start(
 
     async with ready_node(tmp_path, s3_bucket.settings) as node:
         marker = f"c/markers/{await until(archive_id, pause_s=0.05)}.json"
-    assert s3_bucket.keys() == [marker]
+    keys = s3_bucket.keys()
+    assert [key for key in keys if "/presence/" not in key] == [marker]
 
     with StoreProxy(s3_bucket.endpoint) as proxy, capture_logs() as logs:
         proxy.down = True
