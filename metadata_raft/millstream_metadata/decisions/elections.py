@@ -5,12 +5,13 @@ Failover needs no decision: the commands that end a leader's session elect the n
 Like ``decide.py``, this module has only pure functions.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
+from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -73,14 +74,16 @@ def electable(image: Image) -> _Found:
 
 
 def balancing(
-    image: Image, refusing: Collection[int] = ()
+    image: Image, refusing: Collection[int] = (), archive_usable: Mapping[int, bool] = {}
 ) -> tuple[command_pb.MetadataCommand, ...]:
     """The next batch of elections that give partitions back to their preferred leaders, except to
-    the nodes in ``refusing``, whose disks reject appends."""
+    the nodes in ``refusing``, whose disks reject appends. A tiered partition returns only to a
+    broker that is known to be able to use the archive."""
     found = (
         (topic, partition)
         for topic, partition in unbalanced(image)
         if partition.preferred_leader_id not in refusing
+        and (archive_usable.get(partition.preferred_leader_id) or not is_tiered(topic.configs))
     )
     return tuple(
         _election(topic, partition, partition.preferred_leader_id, unclean=False)
@@ -88,25 +91,30 @@ def balancing(
     )
 
 
-def full_disk_elections(
-    image: Image, refusing: Collection[int]
+def impaired_leader_elections(
+    image: Image, refusing: Collection[int], archive_usable: Mapping[int, bool] = {}
 ) -> tuple[command_pb.MetadataCommand, ...]:
     """The next batch of elections that replace leaders on the nodes in ``refusing``, whose disks
-    reject appends. A leader stays if no other replica is in sync: it can still be read from."""
+    reject appends. A leader stays if no other replica is in sync: it can still be read from.
+
+    A tiered partition also moves from a broker that cannot use the archive to a broker that can.
+    """
     return tuple(
         _election(topic, partition, leader_id, unclean=False)
         for topic, partition, leader_id in islice(
-            _full_disk_successors(image, refusing), ELECTIONS_MAX
+            _successors(image, refusing, archive_usable), ELECTIONS_MAX
         )
     )
 
 
-def _full_disk_successors(
-    image: Image, refusing: Collection[int]
+def _successors(
+    image: Image, refusing: Collection[int], archive_usable: Mapping[int, bool]
 ) -> Iterator[tuple[TopicState, PartitionState, int]]:
-    for node_id in sorted(refusing):
+    without_archive = {node_id for node_id, usable in archive_usable.items() if not usable}
+    for node_id in sorted(without_archive.union(refusing)):
+        disk_refuses = node_id in refusing
         for topic, partition in image.partitions_of_node(node_id):
-            if partition.leader_id != node_id:
+            if partition.leader_id != node_id or not (disk_refuses or is_tiered(topic.configs)):
                 continue
             # If a reassignment's target is in the ISR, the leadership would immediately return to
             # the target.
@@ -117,6 +125,7 @@ def _full_disk_successors(
                 for replica_id in (partition.target if led_by_target else partition.replicas)
                 if replica_id in partition.isr
                 and replica_id not in refusing
+                and (disk_refuses or archive_usable.get(replica_id))
                 and (node := image.nodes.get(replica_id)) is not None
                 and node.may_lead
             )

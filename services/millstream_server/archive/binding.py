@@ -20,6 +20,7 @@ from millstream_server.archive.manifests.names import cluster_folder
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.probe import probe
+from millstream_server.archive.usability import Usability
 from millstream_server.cluster.archive_calls import bind_archive
 from millstream_server.cluster.metadata_plane import NodePlane
 
@@ -57,6 +58,7 @@ class ArchiveBinding:
         self._cluster = cluster
         self._random = random
         self._interval_s = check_interval_ms / 1000
+        self._usability = Usability(self._interval_s)
         # Names this process's probe, and its marker if the cluster has none yet.
         self._own_id = random.randbytes(8).hex()
         self._has_spare_marker = False
@@ -72,6 +74,10 @@ class ArchiveBinding:
     def problem(self) -> StoreError | None:
         """Why the archive cannot be used, or cannot be written to."""
         return self._marker_error or self._write_error
+
+    def steadily_usable(self) -> bool | None:
+        """Return ``usable`` if it has been unchanged for a while, and otherwise None."""
+        return self._usability.steady(asyncio.get_running_loop().time())
 
     async def confirm(self) -> None:
         """Check now that the archive has the cluster's marker. Raises StoreError."""
@@ -199,6 +205,7 @@ class ArchiveBinding:
     def _note_marker(self, error: StoreError | None) -> None:
         self._marker_error = error
         self.usable = error is None
+        self._usability.note(asyncio.get_running_loop().time(), usable=self.usable)
         if error is None or error.cause in _ABSENT:
             self.allows_local_deletion = self.usable
         if error is not None:

@@ -164,6 +164,7 @@ class BrokerApp:
         self._disk: Disk | None = None
         self._files = files
         self._archive_store = archive_store
+        self._archive: ArchiveBinding | None = None
         # The tasks that run only with an archive, by name.
         self._archive_loops: dict[str, Callable[[], Coroutine[None, None, None]]] = {}
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
@@ -222,6 +223,7 @@ class BrokerApp:
             on_registered=self._record_epoch,
             stuck_ms=self._watchdog.stuck_ms,
             disk_refuses=self._disk_refuses,
+            archive_usable=self._archive_usable,
         )
 
     def rejection_reason(self) -> str:
@@ -230,6 +232,9 @@ class BrokerApp:
 
     def _disk_refuses(self) -> bool:
         return self._disk is not None and self._disk.refuses
+
+    def _archive_usable(self) -> bool | None:
+        return self._archive is not None and self._archive.steadily_usable()
 
     async def _record_epoch(self, epoch: int) -> None:
         """Record the node epoch on disk before anything is served in it (invariant 7, unclean
@@ -349,6 +354,7 @@ class BrokerApp:
     def _attach_archive(self, archive: "ArchiveBinding") -> None:
         from millstream_server.broker.replicas.archived.reads import ArchivedReads
 
+        self._archive = archive
         self._archive_loops["broker-checks-archive"] = archive.run
         self._attach_archiver(archive)
         reads = ArchivedReads(

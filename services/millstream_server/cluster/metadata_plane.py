@@ -143,5 +143,7 @@ class NodeRegistration(Struct, frozen=True):
     # Returns True while this node's disk rejects appends. Every heartbeat carries the result. None
     # for a node without a disk.
     disk_refuses: Callable[[], bool] | None = None
+    # Returns ``NodeHeartbeat.archive_usable``. None for a node that is not a broker.
+    archive_usable: Callable[[], bool | None] | None = None
     # Called when the controller ended the session (fenced or replaced). The node registers again.
     on_session_lost: Callable[[], None] | None = None

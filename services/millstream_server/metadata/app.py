@@ -134,7 +134,12 @@ class MetadataApp:
             self.controller, identity, config, clock, probe or TcpReconnectProbe(), self._metrics
         )
         self.upkeep = PartitionUpkeep(
-            self.controller, replicated, config, self._metrics, self.liveness.refusing_disks
+            self.controller,
+            replicated,
+            config,
+            self._metrics,
+            self.liveness.refusing_disks,
+            self.liveness.archive_usable,
         )
         self._version_upgrade = VersionUpgrade(
             self.controller, replicated, config.metadata_version_check_interval_ms

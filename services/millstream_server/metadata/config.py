@@ -52,8 +52,8 @@ class MetadataConfig(Struct, frozen=True):
     # Whether leadership returns to the preferred leaders (auto.leader.rebalance.enable), which is
     # checked every ``leader_imbalance_check_interval_ms``.
     auto_leader_rebalance: bool = True
-    # How often leadership is moved away from brokers whose disks reject appends.
-    full_disk_interval_ms: int = 500
+    # How often leadership is moved away from brokers that cannot append or use the archive.
+    impaired_leader_interval_ms: int = 500
     leader_imbalance_check_interval_ms: int = 300_000
     # How often partitions are moved away from decommissioned brokers, and how many partitions of
     # the cluster may move at a time: moving all at once would leave clients no network bandwidth.

@@ -110,6 +110,8 @@ class NodeLiveness:
         self._ending: set[_Session] = set()
         # Node id -> epoch of the nodes whose last heartbeat said that their disk rejects appends.
         self.refusing_disks: dict[int, int] = {}
+        # Node id -> ``archive_usable`` of the node's last heartbeat, if it was set.
+        self.archive_usable: dict[int, bool] = {}
         self._tasks: set[asyncio.Task[object]] = set()
         self._gathered: asyncio.Task[int] | None = None
         controller.on_activity(self._activity_changed)
@@ -210,6 +212,10 @@ class NodeLiveness:
             self.refusing_disks[node.node_id] = node.epoch
         else:
             self.refusing_disks.pop(node.node_id, None)
+        if heartbeat.HasField("archive_usable"):
+            self.archive_usable[node.node_id] = heartbeat.archive_usable
+        else:
+            self.archive_usable.pop(node.node_id, None)
         commands = decide_listeners(self._controller.image, stream.registration)
         commands += decide_heartbeat(node, heartbeat)
         if commands:
@@ -319,6 +325,7 @@ class NodeLiveness:
         self._idle.clear()
         self._ending.clear()
         self.refusing_disks.clear()
+        self.archive_usable.clear()
         if not active:
             self.sessions.clear()
             self._end_streams(self._controller.not_controller())
@@ -415,6 +422,7 @@ class NodeLiveness:
         self.sessions.end(node_id, node_epoch)
         if self.refusing_disks.get(node_id) == node_epoch:
             del self.refusing_disks[node_id]
+        self.archive_usable.pop(node_id, None)
         stream = self._streams.get(node_id)
         if stream is not None and stream.node_epoch == node_epoch:
             stream.end(ServiceError(Reason.STALE_NODE_EPOCH, f"the session ended: {why}"))

@@ -1,17 +1,17 @@
 """Changes that the active controller makes to partitions on its own.
 
 It makes preferred leaders leaders again, moves leadership away from brokers whose disks reject
-appends, and moves replicas away from decommissioned brokers. It also logs and counts elections
-after which records may be missing.
+appends or that cannot use the archive, and moves replicas away from decommissioned brokers. It also
+logs and counts elections after which records may be missing.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 
 import structlog
 
-from millstream_metadata.decisions.elections import balancing, full_disk_elections
+from millstream_metadata.decisions.elections import balancing, impaired_leader_elections
 from millstream_metadata.decisions.reassignments import Commands, decommissioning
 from millstream_metadata.delta import UNCLEAN, Delta
 from millstream_metadata.image import Image
@@ -37,10 +37,13 @@ class PartitionUpkeep:
         config: MetadataConfig,
         metrics: MetadataMetrics,
         refusing: Collection[int],
+        archive_usable: Mapping[int, bool],
     ) -> None:
-        """``refusing`` is a live view of the nodes whose disks reject appends."""
+        """``refusing`` is a live view of the nodes whose disks reject appends, and
+        ``archive_usable`` of the brokers' reports on the archive."""
         self._controller = controller
         self._refusing = refusing
+        self._archive_usable = archive_usable
         self._config = config
         self._metrics = metrics
         self._tasks: list[asyncio.Task[None]] = []
@@ -50,7 +53,7 @@ class PartitionUpkeep:
         """Start the periodic work."""
         config = self._config
         self._spawn(config.decommission_interval_ms, self.move_replicas_away)
-        self._spawn(config.full_disk_interval_ms, self.move_leaders_off_full_disks)
+        self._spawn(config.impaired_leader_interval_ms, self.replace_impaired_leaders)
         if config.auto_leader_rebalance:
             self._spawn(config.leader_imbalance_check_interval_ms, self.balance_leaders)
 
@@ -63,13 +66,21 @@ class PartitionUpkeep:
 
     async def balance_leaders(self) -> None:
         """Return leadership to preferred leaders that are in the ISR. Raises ServiceError."""
-        await self._commit_batches(partial(balancing, refusing=self._refusing))
+        await self._commit_batches(
+            partial(balancing, refusing=self._refusing, archive_usable=self._archive_usable)
+        )
 
-    async def move_leaders_off_full_disks(self) -> None:
-        """Elect other leaders for partitions whose leader's disk rejects appends. Raises
-        ServiceError."""
-        if self._refusing:
-            await self._commit_batches(partial(full_disk_elections, refusing=self._refusing))
+    async def replace_impaired_leaders(self) -> None:
+        """Elect other leaders for partitions whose leader cannot append or use the archive.
+        Raises ServiceError."""
+        if self._refusing or set(self._archive_usable.values()) == {True, False}:
+            await self._commit_batches(
+                partial(
+                    impaired_leader_elections,
+                    refusing=self._refusing,
+                    archive_usable=self._archive_usable,
+                )
+            )
 
     async def move_replicas_away(self) -> None:
         """Start the next reassignments away from decommissioned brokers. Raises ServiceError."""

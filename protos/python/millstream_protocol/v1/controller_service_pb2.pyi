@@ -230,6 +230,7 @@ class NodeHeartbeat(_message.Message):
     LOG_DIR_OFFLINE_FIELD_NUMBER: _builtins.int
     DISK_REFUSES_FIELD_NUMBER: _builtins.int
     RETENTION_FIELD_NUMBER: _builtins.int
+    ARCHIVE_USABLE_FIELD_NUMBER: _builtins.int
     node_epoch: _builtins.int
     """Epoch of the node."""
     sequence: _builtins.int
@@ -242,6 +243,10 @@ class NodeHeartbeat(_message.Message):
     """True if the node's log directory has failed. The node leads no partition until it registers again."""
     disk_refuses: _builtins.bool
     """True while the node's disk rejects appends because it is full or read-only. Other in-sync replicas take over its leaderships."""
+    archive_usable: _builtins.bool
+    """Whether the broker can use the archive. Unset while that is unknown or has changed recently. The leadership of tiered
+    partitions moves from brokers that report false to in-sync replicas that report true.
+    """
     @_builtins.property
     def retention(self) -> _metadata_command_pb2.RetentionReport:
         """The node's default retention. Set only while the cluster has metadata version 6 and the node's image lacks this report."""
@@ -256,12 +261,15 @@ class NodeHeartbeat(_message.Message):
         log_dir_offline: _builtins.bool = ...,
         disk_refuses: _builtins.bool = ...,
         retention: _metadata_command_pb2.RetentionReport | None = ...,
+        archive_usable: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["retention", b"retention"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "retention", b"retention"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "retention", b"retention", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable", "archive_usable", b"archive_usable", "disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "retention", b"retention", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__archive_usable: _TypeAlias = _typing.Literal["archive_usable"]  # noqa: Y015
+    _WhichOneofArgType__archive_usable: _TypeAlias = _typing.Literal["_archive_usable", b"_archive_usable"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__archive_usable) -> _WhichOneofReturnType__archive_usable | None: ...
 
 Global___NodeHeartbeat: _TypeAlias = NodeHeartbeat  # noqa: Y015
 

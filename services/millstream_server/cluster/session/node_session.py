@@ -221,6 +221,7 @@ class NodeSessionClient:
                 shutting_down=self._shutting_down,
                 log_dir_offline=self._log_dir_offline,
                 disk_refuses=self._disk_refuses(),
+                archive_usable=self._archive_usable(),
                 retention=self._retention.due_report(),
             )
             try:
@@ -271,6 +272,10 @@ class NodeSessionClient:
     def _disk_refuses(self) -> bool:
         refuses = self._registration.disk_refuses
         return refuses is not None and refuses()
+
+    def _archive_usable(self) -> bool | None:
+        usable = self._registration.archive_usable
+        return None if usable is None else usable()
 
     async def _wait_for_disk(self) -> None:
         stuck_ms = self._registration.stuck_ms

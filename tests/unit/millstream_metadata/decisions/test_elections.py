@@ -1,6 +1,7 @@
 """Elections on request: of preferred leaders, and unclean ones that may lose records."""
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as public
@@ -8,11 +9,12 @@ from millstream_metadata.commands.apply import Applied
 from millstream_metadata.decisions.elections import (
     ELECTIONS_MAX,
     balancing,
-    full_disk_elections,
+    impaired_leader_elections,
     unbalanced,
 )
 from millstream_metadata.delta import CLEAN, PREFERRED, RECOVERED, UNCLEAN, LossyElection
 from millstream_metadata.image import Image, PartitionState
+from millstream_metadata.topics.stored_configs import TIERED
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -269,13 +271,13 @@ def test_an_election_decided_on_an_old_image_is_refused() -> None:
 def test_leaders_on_disks_that_refuse_appends_are_replaced_by_in_sync_replicas() -> None:
     image = cluster((1, 2, 3), (1, 3, 2), (1, 2), (2, 1, 3))
     image = in_sync(image, 2, 1)
-    assert full_disk_elections(image, ()) == ()
-    commands = full_disk_elections(image, {1: 5, 2: 6})
+    assert impaired_leader_elections(image, ()) == ()
+    commands = impaired_leader_elections(image, {1: 5, 2: 6})
     found = [(one.elect_leader.partition, one.elect_leader.leader_id) for one in commands]
     assert found == [(0, 3), (1, 3), (3, 3)]
     assert not any(one.elect_leader.unclean for one in commands)
     after = images.after(image, *commands)
-    assert full_disk_elections(after, {1: 5, 2: 6}) == ()
+    assert impaired_leader_elections(after, {1: 5, 2: 6}) == ()
     # The only in-sync replica stays leader, because it can still be read from.
     assert partition(after, 2).leader_id == 1
 
@@ -287,4 +289,37 @@ def test_no_leadership_returns_to_a_disk_that_refuses_appends() -> None:
 
 
 def test_all_disks_full_moves_nothing() -> None:
-    assert full_disk_elections(cluster((1, 2, 3)), {1: 1, 2: 2, 3: 3}) == ()
+    assert impaired_leader_elections(cluster((1, 2, 3)), {1: 1, 2: 2, 3: 3}) == ()
+
+
+def tiered(image: Image) -> Image:
+    return replace(image, topics={TOPIC: replace(image.topics[TOPIC], configs={TIERED: "true"})})
+
+
+@pytest.mark.parametrize(
+    ("usable", "refusing", "elected"),
+    [
+        ({1: False, 3: True}, (), [3]),
+        ({1: False, 2: True, 3: True}, (2,), [3]),
+        ({1: False, 2: False, 3: False}, (), []),
+        ({2: True, 3: True}, (), []),
+        ({1: True, 2: False, 3: False}, (1,), [2]),
+    ],
+)
+def test_a_tiered_partition_moves_to_a_broker_with_the_archive_unless_its_disk_is_full(
+    usable: dict[int, bool], refusing: tuple[int, ...], elected: list[int]
+) -> None:
+    commands = impaired_leader_elections(tiered(cluster((1, 2, 3))), refusing, usable)
+    assert [one.elect_leader.leader_id for one in commands] == elected
+
+
+def test_a_broker_without_the_archive_leads_untiered_partitions() -> None:
+    assert not impaired_leader_elections(cluster((1, 2)), (), {1: False, 2: True})
+    assert balancing(moved_away(), (), {1: False, 2: True})
+
+
+def test_a_tiered_partition_returns_only_to_a_broker_that_can_use_the_archive() -> None:
+    image = tiered(moved_away())
+    assert not balancing(image, (), {})
+    assert not balancing(image, (), {1: False, 2: False})
+    assert balancing(image, (), {1: True})

@@ -134,11 +134,11 @@ async def test_leadership_leaves_a_full_disk_and_returns_later(
     await metadata.commit(images.add_topic(1, (1, 2), (1,)))
     refusing = metadata.app.liveness.refusing_disks
     refusing[1] = 5
-    await metadata.app.upkeep.move_leaders_off_full_disks()
+    await metadata.app.upkeep.replace_impaired_leaders()
     await metadata.app.upkeep.balance_leaders()
     assert [metadata.partition(number).leader_id for number in (0, 1)] == [2, 1]
     refusing.clear()
-    await metadata.app.upkeep.move_leaders_off_full_disks()
+    await metadata.app.upkeep.replace_impaired_leaders()
     assert metadata.partition().leader_id == 2
     await metadata.app.upkeep.balance_leaders()
     assert metadata.partition().leader_id == 1
@@ -158,10 +158,10 @@ async def test_leadership_leaves_a_full_disk_only_to_reassignment_targets(
     assert metadata.partition().leader_id == 3
     refusing = metadata.app.liveness.refusing_disks
     refusing[3] = 5
-    await metadata.app.upkeep.move_leaders_off_full_disks()
+    await metadata.app.upkeep.replace_impaired_leaders()
     assert (metadata.partition().leader_id, metadata.partition().leader_epoch) == (4, 2)
     refusing[4] = 5
-    await metadata.app.upkeep.move_leaders_off_full_disks()
+    await metadata.app.upkeep.replace_impaired_leaders()
     assert (metadata.partition().leader_id, metadata.partition().leader_epoch) == (4, 2)
 
 
@@ -183,7 +183,7 @@ async def test_after_a_cancelled_reassignment_only_original_replicas_get_leaders
     before = metadata.partition()
     assert (before.leader_id, before.replicas, before.isr) == (1, (1, 2, 3), (1, 3))
     metadata.app.liveness.refusing_disks[1] = 5
-    await metadata.app.upkeep.move_leaders_off_full_disks()
+    await metadata.app.upkeep.replace_impaired_leaders()
     assert metadata.partition() == before
 
 
@@ -201,7 +201,9 @@ async def test_the_last_heartbeats_say_which_disks_refuse_appends(
 
 async def test_the_work_runs_periodically() -> None:
     metadata = Metadata(
-        leader_imbalance_check_interval_ms=1, decommission_interval_ms=1, full_disk_interval_ms=1
+        leader_imbalance_check_interval_ms=1,
+        decommission_interval_ms=1,
+        impaired_leader_interval_ms=1,
     )
     await metadata.start(1, 2, 3)
     await metadata.commit(images.add_topic(1, (1, 2), (1, 2)))
