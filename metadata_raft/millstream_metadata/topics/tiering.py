@@ -117,11 +117,15 @@ def check_keeps_archive(before: Mapping[str, str], after: Mapping[str, str]) -> 
             )
     elif obstacle or not (is_enabled or _is_set(after, DELETE_ON_DISABLE)):
         change = obstacle or f"switching off {REMOTE_STORAGE_ENABLE}"
+        alternative = (
+            "To keep them, create another topic with this setting"
+            if obstacle
+            else f"To keep them and pause uploads, set {COPY_DISABLE}=true instead"
+        )
         raise ServiceError(
             Reason.INVALID_CONFIG,
-            f"{change} would lose the topic's archived records. To keep them and pause uploads, "
-            f"set {COPY_DISABLE}=true instead. To delete them, first set "
-            f"{REMOTE_STORAGE_ENABLE}=false together with {DELETE_ON_DISABLE}=true",
+            f"{change} would lose the topic's archived records. {alternative}. To delete them, "
+            f"first set {REMOTE_STORAGE_ENABLE}=false together with {DELETE_ON_DISABLE}=true",
         )
 
 

@@ -98,21 +98,28 @@ def _check_partitions(
         advice = resume_advice(found.topic)
         text = f"uploads of {found.text} have stopped: {found.first.reason}; {advice}"
         yield Finding(Code.ARCHIVE_STOPPED, Severity.WARNING, text)
-    if found := _affected(image, (report.behind for report in reports), may_name):
-        yield from _backlog(found, all(report.problem for report in reports if report.behind))
+    yield from _check_backlog(image, reports, may_name)
 
 
-def _backlog(found: _Affected, is_unusable: bool) -> Iterator[Finding]:
+def _check_backlog(
+    image: Image, reports: list[ArchiveReport], may_name: Callable[[str], bool]
+) -> Iterator[Finding]:
     """An unusable archive has its own finding, which gives the cause."""
-    reason = "uploads continue once the archive is usable" if is_unusable else found.first.reason
-    if size_bytes := sum(fault.backlog_bytes for fault in found.faults):
+    pending = [fault for report in reports for fault in report.behind if fault.backlog_bytes]
+    unexplained = [fault for report in reports if not report.problem for fault in report.behind]
+    texts = []
+    if found := _affected(image, [pending], may_name):
+        size = format_size(sum(fault.backlog_bytes for fault in found.faults))
         age = format_duration(max(fault.lag_ms for fault in found.faults))
-        text = f"the archive's backlog for {found.text} is {format_size(size_bytes)}, and {age} old"
-    elif is_unusable:
-        return
-    else:
-        text = f"the archive cannot be updated for {found.text}"
-    yield Finding(Code.ARCHIVE_BACKLOG, Severity.WARNING, f"{text}: {reason}")
+        reason = "uploads continue once the archive is usable"
+        if any(fault.backlog_bytes for fault in unexplained):
+            reason = found.first.reason
+        texts.append(f"the archive's backlog for {found.text} is {size}, and {age} old: {reason}")
+    idle = [fault for fault in unexplained if not fault.backlog_bytes]
+    if found := _affected(image, [idle], may_name):
+        texts.append(f"the archive cannot be updated for {found.text}: {found.first.reason}")
+    if texts:
+        yield Finding(Code.ARCHIVE_BACKLOG, Severity.WARNING, "; ".join(texts))
 
 
 def _affected(

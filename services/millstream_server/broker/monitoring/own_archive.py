@@ -39,6 +39,10 @@ def describe_uploads(topic: str, status: ArchiveStatus) -> public.ArchiveUsage:
     state, problem = upload_state(status)
     if status.conflict:
         problem = f"uploads have stopped: {problem}; {resume_advice(topic)}"
+    elif status.error and not status.backlog_bytes:
+        # No upload is pending, but the error may still delay deletions.
+        state = public.ARCHIVE_STATE_PAUSED if status.is_paused else public.ARCHIVE_STATE_ACTIVE
+        problem = f"the archive cannot be updated: {problem}"
     elif problem:
         problem = f"uploads are behind: {problem}"
     return public.ArchiveUsage(

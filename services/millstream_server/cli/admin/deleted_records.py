@@ -41,7 +41,7 @@ def storage_warnings(topic: str, partitions: Collection[dict[str, Any]]) -> list
     if archived := [row["partition"] for row in partitions if row.get(_IN_ARCHIVE)]:
         warnings.append(
             f"{topic}: deleted records of {numbered('partition', archived)} may still be in the "
-            "archive, which keeps replaced objects for archive.delete.delay.ms"
+            "archive, which keeps replaced objects for archive.delete.delay.ms (1 hour by default)"
         )
     return warnings
 

@@ -242,9 +242,14 @@ def _saving(topic: dict[str, Any]) -> list[str]:
         return []
     record_bytes, disk_bytes = topic["sealedRecordBytes"], topic["sealedDiskBytes"]
     sealed = f"{format_size(record_bytes)} sealed into {format_size(disk_bytes)}"
+    share = (
+        f"{disk_bytes / record_bytes:.0%}"
+        if disk_bytes <= record_bytes
+        else "including file overhead"
+    )
     unsealed = f"{format_size(topic['unsealedBytes'])} not sealed"
     return [
-        f"available replicas: {sealed} ({disk_bytes / max(1, record_bytes):.0%}), {unsealed}",
+        f"available replicas: {sealed} ({share}), {unsealed}",
         f"sealed files: {b64decode(topic['topicId']).hex()}-*[0-9]/*.parquet",
     ]
 

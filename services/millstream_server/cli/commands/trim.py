@@ -25,6 +25,7 @@ from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.positions import StartPosition, parse_partitions, parse_start
 from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -72,6 +73,9 @@ def trim(
 ) -> None:
     """Delete the records before an offset or a time.
 
+    A trim removes only a prefix of each partition. With a time, it stops at the first record from
+    that time or later, even if older records follow.
+
     The command waits up to ten seconds for the records to leave the files of all replicas, and
     otherwise names the remaining brokers. It counts offsets, so a compacted or transactional topic
     loses fewer records than it shows.
@@ -99,8 +103,10 @@ def trim(
             output.warn(f"{topic} has no {numbered('partition', unknown)}")
         unavailable = leaders.keys() - rows.keys()
         archived = _archived_part(admin, topic, rows) if tiers.is_enabled(found) else ""
+        kept = sum(row["keptRecords"] for row in rows.values())
+        if position.kind == "time" and kept:
+            output.warn(_prefix_warning(topic, position.number))
         if not invocation.dry_run:
-            kept = sum(row["keptRecords"] for row in rows.values())
             invocation.confirm(
                 f"Permanently delete {_amount(topic, rows)}{archived}, and keep {kept:,}?"
             )
@@ -158,6 +164,15 @@ def _plan(admin: "Admin", topic: str, numbers: Collection[int], position: StartP
             f"{text}; nothing was deleted; {advice}", exit_code_of(OffsetOutOfRangeError(text))
         )
     return rows
+
+
+def _prefix_warning(topic: str, time_ms: int) -> str:
+    """The count is left to a search, which needs the permission READ and may scan the topic."""
+    return (
+        "a trim stops at each partition's first record from that time or later, so any older "
+        f"records that follow it remain; afterwards, `millstream search {topic} "
+        f"--until {format_timestamp(time_ms)} --count` counts them"
+    )
 
 
 def _amount(topic: str, rows: _Rows) -> str:

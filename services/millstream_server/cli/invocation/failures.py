@@ -43,7 +43,9 @@ _ADVICE = {
     "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that is still in the log",
 }
 # The messages about these settings already say what to do.
-_LOGIN_SETTING = re.compile(r"\b(token|password|username|credentials|certificate|ssl\.|security\.)")
+_EXPLAINED_SETTING = re.compile(
+    r"\b(token|password|username|credentials|certificate|ssl\.|security\.|remote\.storage\.enable=)"
+)
 # A producer's timeout names the error of its last attempt.
 _REJECTION = re.compile(r"failed with (?!TIMED_OUT|UNAVAILABLE)([A-Z_]+)\b")
 
@@ -126,7 +128,7 @@ def _advice(error: "MillstreamError") -> str:
         return "an administrator can create a new one with `millstream token create`"
     if error.code == "UNKNOWN_TOPIC" and "principal" in error.details:
         return "check the pattern, or ask an administrator for the permission READ on the topics"
-    if error.code == "INVALID_CONFIG" and _LOGIN_SETTING.search(text):
+    if error.code == "INVALID_CONFIG" and _EXPLAINED_SETTING.search(text):
         return ""
     return _ADVICE.get(error.code, "")
 

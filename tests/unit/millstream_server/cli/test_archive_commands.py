@@ -94,6 +94,17 @@ def test_settings_say_whether_and_for_how_long_a_topic_is_archived(shared, run):
     assert "only stored" not in text
 
 
+def test_describe_shows_no_percentage_if_files_are_larger_than_their_records(shared, run):
+    assert "(including file overhead)" in run("describe logs.shared")
+
+
+def test_the_rejection_of_compaction_has_only_relevant_advice(shared, run):
+    text = run("alter-config logs.shared -s cleanup.policy=compact -y", code=67)
+    assert "create another topic" in text
+    assert "pause" not in text
+    assert "clients" not in text
+
+
 def test_confirmations_count_the_archived_records(shared, run):
     assert f"including {RECORDS} records (" in run("delete logs.shared", code=1)
     for position, archived in (("30", 30), ("end", RECORDS)):
@@ -120,7 +131,9 @@ def test_previews_count_each_record_of_both_tiers_once(shared, admin, run):
 
 
 def test_a_trim_warns_that_the_archive_still_has_the_records(topic, run):
-    assert "may still be in the archive" in run(f"trim {topic.name} -o 30 -y")
+    text = run(f"trim {topic.name} -o 30 -y")
+    assert "may still be in the archive" in text
+    assert "(1 hour by default)" in text
     assert topic.usage().archive.record_count == RECORDS - 30
 
 

@@ -1,6 +1,7 @@
 """``millstream topic trim`` says what it deletes, and which brokers still have the bytes."""
 
 import json
+import shlex
 from itertools import count
 
 import pytest
@@ -80,6 +81,21 @@ def test_the_prompt_the_dry_run_and_the_result_count_records(topic, monkeypatch)
     assert f"deleted {amount}" in err
     assert "have left the files of all replicas" in err
     assert topic.column("deletedRecordsStoredOn") == [[], [], []]
+
+
+def test_a_trim_by_time_names_the_search_that_counts_remaining_older_records(
+    topic, cluster, capsys
+):
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        for partition in (0, 1, 1):
+            producer.send(topic.name, b"old", partition=partition, timestamp_ms=1_000)
+    warning = "older records that follow it remain"
+    assert warning in topic.run("trim -o @-30d --dry-run")[2]
+    assert warning not in topic.run("trim -o @-30d -p 0 --dry-run")[2]
+    assert warning not in topic.run("trim -o -1 --dry-run")[2]
+    _, *search = shlex.split(topic.run("trim -o @-30d -y")[2].split("`")[1])
+    assert main([*search, "-b", cluster.bootstrap_servers]) == 0
+    assert capsys.readouterr().out.strip() == "2"
 
 
 def test_a_partial_failure_says_what_was_deleted_even_if_quiet(topic, monkeypatch):

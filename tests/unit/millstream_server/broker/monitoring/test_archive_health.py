@@ -3,11 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
+from millstream.v1.monitoring_service_pb2 import ArchiveState
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics import tiering
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.broker.monitoring.archive_health import archive_findings
+from millstream_server.broker.monitoring.own_archive import describe_uploads
+from millstream_server.broker.replicas.archive_status import ArchiveStatus
 
 TIERED = tiering.marked({"remote.storage.enable": "true"})
 IMAGE = Image(
@@ -84,3 +87,22 @@ def test_partitions_count_once_and_a_hidden_topic_is_never_named(kind, topics):
     assert f"{len(topics)} partition" in text
     assert "hidden" not in text
     assert ("a cause in logs" in text) == ("logs" in topics)
+
+
+@pytest.mark.parametrize("problem", ["", "down"])
+def test_a_backlog_counts_only_partitions_with_unarchived_records(problem):
+    faults = [fault("logs"), fault("logs", partition=1, backlog_bytes=1)]
+    text = findings(report(problem=problem, behind=faults))["BACKLOG"]
+    assert "backlog for 1 partition (logs:1)" in text
+    assert ("cannot be updated for 1 partition (logs:0)" in text) == (not problem)
+
+
+@pytest.mark.parametrize(
+    ("size", "is_paused", "state"),
+    [(0, False, "ACTIVE"), (0, True, "PAUSED"), (1, False, "BEHIND")],
+)
+def test_uploads_are_behind_in_an_outage_only_with_a_backlog(size, is_paused, state):
+    status = ArchiveStatus(backlog_bytes=size, is_paused=is_paused, error="down")
+    usage = describe_uploads("logs", status)
+    assert ArchiveState.Name(usage.state) == f"ARCHIVE_STATE_{state}"
+    assert usage.problem.endswith("down")
