@@ -1,0 +1,1 @@
+"""The records that erasures remove, and their stored form."""
