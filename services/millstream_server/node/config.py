@@ -524,6 +524,20 @@ class NodeConfig(BaseModel):
         "it unused. It must be longer than your longest SQL query.",
         ge=1,
     )
+    backup_interval_ms: int = _key(
+        "backup.interval.ms",
+        _BROKER_DEFAULTS.archive.backup_interval_ms,
+        "How often a cluster with an archive backs itself up there. With 0, only `millstream "
+        "backup` does so. Use the same value on all brokers.",
+        ge=0,
+    )
+    backup_retention_ms: int = _key(
+        "backup.retention.ms",
+        _BROKER_DEFAULTS.archive.backup_retention_ms,
+        "How long a backup keeps deleted topics, and the records that a trim or retention has "
+        "deleted. Use the same value on all brokers.",
+        ge=0,
+    )
     message_max_bytes: int = _key(
         "message.max.bytes",
         1024 * 1024,

@@ -228,6 +228,8 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
             cache_bytes=config.archive_cache_bytes,
             upload_ms=config.archive_upload_ms,
             delete_delay_ms=config.archive_delete_delay_ms,
+            backup_interval_ms=config.backup_interval_ms,
+            backup_retention_ms=config.backup_retention_ms,
         ),
         conversion_workers=max(2, min(_CONVERSION_WORKERS_MAX, processors)),
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),

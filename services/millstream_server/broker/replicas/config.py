@@ -24,6 +24,11 @@ class ArchiveConfig(Struct, frozen=True):
     upload_ms: int = 900_000
     # How long an unused object is kept for readers that loaded an earlier manifest.
     delete_delay_ms: int = 3_600_000
+    # The time between two rounds of the continuous backup, or 0 for none. Even after one failed
+    # round, less than five minutes of records are at risk.
+    backup_interval_ms: int = 120_000
+    # How long a backup keeps deleted records and topics.
+    backup_retention_ms: int = 7 * 24 * 3600 * 1000
     # A read of archived records fails if no download at all completes for this long.
     read_stall_ms: int = 5_000
     # How often the broker checks that the archive has the cluster's marker.

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
 from millstream_server.broker.replicas.archive_status import ArchiveProgress
+from millstream_server.broker.replicas.backup_status import BackupProgress
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.conversions import Conversions
@@ -63,6 +64,7 @@ class BrokerContext:
         self.lasting_backlog = LastingBacklog()
         self.archive = archive
         self.archiving = ArchiveProgress()
+        self.backups = BackupProgress()
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``
