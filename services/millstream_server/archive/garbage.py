@@ -7,7 +7,7 @@ for the readers of older manifests, and unless it is pinned.
 from collections.abc import Hashable, Iterable, Set
 from typing import Generic, TypeVar
 
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import BACKUP, Stem
 
 K = TypeVar("K", bound=Hashable)
 
@@ -20,7 +20,7 @@ def is_abandoned(name: str, referenced: Set[str], sequence: int, leader_epoch: i
     the leader epoch of its name.
     """
     stem = Stem.parse(name)
-    if stem is None or "/" in name or name in referenced:
+    if stem is None or "/" in name or BACKUP in name or name in referenced:
         return False
     if stem.sequence == sequence + 1:
         return stem.leader_epoch < leader_epoch

@@ -4,6 +4,7 @@ import asyncio
 from bisect import bisect_right
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from operator import attrgetter
 from typing import Any, TypeVar, cast
 
@@ -61,25 +62,25 @@ class ManifestLoader:
     async def head(self, folder: PartitionFolder, pointer: ArchivePointer) -> Head:
         """Return the head that a pointer refers to."""
         ref = ObjectRef(pointer.head, pointer.head_bytes, pointer.head_crc32c)
-        return await self._load(folder, ref, decode_head)
+        return await self.load(folder, ref, decode_head)
 
     async def page(self, folder: PartitionFolder, ref: PageRef) -> tuple[ArchivedSegment, ...]:
         """Return the segments of a page."""
-        return (await self._load(folder, ref.page, decode_page)).segments
+        return (await self.load(folder, ref.page, decode_page)).segments
 
     async def aborted(
         self, folder: PartitionFolder, segment: ArchivedSegment
     ) -> tuple[AbortedTransaction, ...]:
         """Return the aborted transactions that overlap a segment."""
-        return await self._load(folder, segment.aborted, decode_aborted) if segment.aborted else ()
+        return await self.load(folder, segment.aborted, decode_aborted) if segment.aborted else ()
 
     async def segment_at(
         self, folder: PartitionFolder, head: Head, offset: int
     ) -> ArchivedSegment | None:
         """Return the segment that covers an offset, or None if the manifest does not."""
-        span = next(_between(head.spans, offset, offset + 1), None)
+        span = next(between(head.spans, offset, offset + 1), None)
         if isinstance(span, PageRef):
-            return next(_between(await self.page(folder, span), offset, offset + 1))
+            return next(between(await self.page(folder, span), offset, offset + 1))
         return span
 
     async def segments(
@@ -94,12 +95,12 @@ class ManifestLoader:
         """Yield the segments that overlap a range of offsets, in order. ``where`` filters both
         segments and pages, such as by time, and a page that it rejects is not downloaded."""
         end = head.end_offset if end_offset is None else end_offset
-        for span in _between(head.spans, start_offset, end):
+        for span in between(head.spans, start_offset, end):
             if where is not None and not where(span):
                 continue
             if isinstance(span, PageRef):
                 page = await self.page(folder, span)
-                for segment in filter(where, _between(page, start_offset, end)):
+                for segment in filter(where, between(page, start_offset, end)):
                     yield segment
             else:
                 yield span
@@ -125,9 +126,10 @@ class ManifestLoader:
         self._keep(folder.key(revision.head.name), revision.head, revision.pointer.head_bytes)
         return revision
 
-    async def _load(
+    async def load(
         self, folder: PartitionFolder, ref: ObjectRef, decode: Callable[[bytes], _Decoded]
     ) -> _Decoded:
+        """Return a verified and decoded object. Concurrent calls share one download."""
         key = folder.key(ref.name)
         if key in self._cached:
             self._cached.move_to_end(key)
@@ -150,14 +152,9 @@ class ManifestLoader:
         self, key: str, ref: ObjectRef, decode: Callable[[bytes], _Decoded]
     ) -> _Decoded:
         data = await self._store.get(key)
-        try:
+        with decoding(self._store, key):
             ref.verify(data)
             decoded = decode(data)
-        except CorruptManifestError as error:
-            message = f"{key} in {self._store.url} is corrupt: {error}"
-            raise StoreError(Cause.CORRUPT, message) from None
-        except NewerFormatError as error:
-            raise StoreError(Cause.FAILED, f"{key} in {self._store.url}: {error}") from None
         self._keep(key, decoded, len(data))
         return decoded
 
@@ -170,7 +167,19 @@ class ManifestLoader:
             self._size_bytes -= evicted_bytes
 
 
-def _between(spans: Sequence[_Span], start_offset: int, end_offset: int) -> Iterator[_Span]:
+@contextmanager
+def decoding(store: ObjectStore, key: str) -> Iterator[None]:
+    """Turn the errors of decoding an object into a StoreError that names the object."""
+    try:
+        yield
+    except CorruptManifestError as error:
+        raise StoreError(Cause.CORRUPT, f"{key} in {store.url} is corrupt: {error}") from None
+    except NewerFormatError as error:
+        raise StoreError(Cause.FAILED, f"{key} in {store.url}: {error}") from None
+
+
+def between(spans: Sequence[_Span], start_offset: int, end_offset: int) -> Iterator[_Span]:
+    """Yield the sorted spans that overlap a range of offsets."""
     for span in spans[bisect_right(spans, start_offset, key=attrgetter("end_offset")) :]:
         if max(span.base_offset, start_offset) >= end_offset:
             return

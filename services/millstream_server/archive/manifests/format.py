@@ -80,10 +80,14 @@ class ArchivedSegment(Span, frozen=True, kw_only=True):
     epochs: tuple[EpochStart, ...]
 
     @property
+    def objects(self) -> tuple[ObjectRef, ...]:
+        """The segment's objects."""
+        return tuple(filter(None, (self.parquet, self.outline, self.index, self.aborted)))
+
+    @property
     def names(self) -> tuple[str, ...]:
         """The names of the segment's objects."""
-        objects = self.parquet, self.outline, self.index, self.aborted
-        return tuple(ref.name for ref in objects if ref is not None)
+        return tuple(ref.name for ref in self.objects)
 
 
 class PageRef(Span, frozen=True, kw_only=True):
@@ -103,11 +107,13 @@ class Superseded(Struct, frozen=True):
     pages: tuple[PageRef, ...]
 
 
-class _Document(Struct, frozen=True, kw_only=True):
+class Document(Struct, frozen=True, kw_only=True):
+    """The content of a JSON object in a store."""
+
     format_version: int = FORMAT_VERSION
 
 
-class Page(_Document, frozen=True, kw_only=True):
+class Page(Document, frozen=True, kw_only=True):
     """Consecutive older segments."""
 
     topic_id: str
@@ -115,7 +121,7 @@ class Page(_Document, frozen=True, kw_only=True):
     segments: Annotated[tuple[ArchivedSegment, ...], Meta(min_length=1)]
 
 
-class Head(_Document, frozen=True, kw_only=True):
+class Head(Document, frozen=True, kw_only=True):
     """One version of a manifest. Its pages and then its segments cover exactly its offsets."""
 
     name: _Name
@@ -138,21 +144,21 @@ class Head(_Document, frozen=True, kw_only=True):
         return *self.pages, *self.segments
 
 
-class _Aborted(_Document, frozen=True, kw_only=True):
+class _Aborted(Document, frozen=True, kw_only=True):
     transactions: tuple[AbortedTransaction, ...]
 
 
-_Decoded = TypeVar("_Decoded", bound=_Document)
+_Decoded = TypeVar("_Decoded", bound=Document)
 
 
-def encode(document: Head | Page) -> bytes:
+def encode(document: Document) -> bytes:
     """Return a document as one line of JSON."""
     return json.encode(document)
 
 
 def decode_head(data: bytes) -> Head:
     """Parse a head. Raises CorruptManifestError and NewerFormatError."""
-    head = _decode(data, Head)
+    head = decode(data, Head)
     spans = head.spans
     starts = [*(span.base_offset for span in spans), head.end_offset]
     if starts != [head.start_offset, *(span.end_offset for span in spans)]:
@@ -162,7 +168,7 @@ def decode_head(data: bytes) -> Head:
 
 def decode_page(data: bytes) -> Page:
     """Parse a page. Raises CorruptManifestError and NewerFormatError."""
-    page = _decode(data, Page)
+    page = decode(data, Page)
     if any(left.end_offset != right.base_offset for left, right in pairwise(page.segments)):
         raise CorruptManifestError("its segments are not consecutive")
     return page
@@ -175,12 +181,13 @@ def encode_aborted(transactions: Iterable[AbortedTransaction]) -> bytes:
 
 def decode_aborted(data: bytes) -> tuple[AbortedTransaction, ...]:
     """Parse an ``aborted`` object. Raises CorruptManifestError and NewerFormatError."""
-    return _decode(data, _Aborted).transactions
+    return decode(data, _Aborted).transactions
 
 
-def _decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
+def decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
+    """Parse a document. Raises CorruptManifestError and NewerFormatError."""
     try:
-        version = json.decode(data, type=_Document).format_version
+        version = json.decode(data, type=Document).format_version
         if version > FORMAT_VERSION:
             raise NewerFormatError(
                 f"the manifest has format {version}: upgrade this node to read it"
@@ -193,13 +200,13 @@ def _decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
 def page_ref(name: str, page: Page, data: bytes) -> PageRef:
     """Return the reference to a page whose encoded form is ``data``."""
     segments = page.segments
-    total = _total(segments, segments[0].base_offset, segments[-1].end_offset)
+    total = total_of(segments, segments[0].base_offset, segments[-1].end_offset)
     return PageRef(page=ObjectRef.of(name, data), segment_count=len(segments), **asdict(total))
 
 
 def pointer_to(head: Head, data: bytes) -> ArchivePointer:
     """Return the pointer to a head whose encoded form is ``data``."""
-    total = _total(head.spans, head.start_offset, head.end_offset)
+    total = total_of(head.spans, head.start_offset, head.end_offset)
     epochs = head.segments[-1].epochs if head.segments else ()
     return ArchivePointer(
         head=head.name,
@@ -219,7 +226,8 @@ def pointer_to(head: Head, data: bytes) -> ArchivePointer:
     )
 
 
-def _total(spans: Sequence[Span], base_offset: int, end_offset: int) -> Span:
+def total_of(spans: Sequence[Span], base_offset: int, end_offset: int) -> Span:
+    """Return the totals of the spans that cover a range of offsets."""
     oldest = [span.oldest_ms for span in spans if span.oldest_ms is not None]
     return Span(
         base_offset=base_offset,

@@ -1,0 +1,1 @@
+"""Brings the backup of one partition up to date."""

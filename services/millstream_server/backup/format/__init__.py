@@ -1,0 +1,1 @@
+"""The objects of a backup, without I/O."""

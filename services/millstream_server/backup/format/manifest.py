@@ -1,0 +1,143 @@
+"""The manifest that lists the backed-up records of one partition.
+
+Its *entries* are sealed segments, chunks and gaps, in any order. A page of the archive is also a
+valid page of a backup, so the continuous backup can refer to it.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+from millstream_server.archive.manifests.format import (
+    ArchivedSegment,
+    CorruptManifestError,
+    Document,
+    ObjectRef,
+    PageRef,
+    Span,
+    decode,
+    total_of,
+)
+from millstream_server.storage.model.epochs import EpochStart
+from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
+
+_BASE_OFFSET = attrgetter("base_offset")
+
+
+class Chunk(Span, frozen=True, kw_only=True):
+    """Framed batches that cover exactly these offsets. ``record_bytes`` is their size."""
+
+    # The batches, compressed with zstd.
+    data: ObjectRef
+    # The aborted transactions that overlap the chunk, and whose markers are in the manifest.
+    aborted: ObjectRef | None
+    # True if the outcome of some batches depends on a marker.
+    is_transactional: bool
+    # The leader epochs that overlap the chunk.
+    epochs: tuple[EpochStart, ...]
+
+    @property
+    def objects(self) -> tuple[ObjectRef, ...]:
+        """The chunk's objects."""
+        return (self.data, self.aborted) if self.aborted else (self.data,)
+
+
+class Gap(Span, frozen=True, kw_only=True):
+    """Records that were deleted before any backup saw them. No transaction crosses its start."""
+
+    size_bytes: int = 0
+    record_bytes: int = 0
+    max_timestamp_ms: int = NO_TIMESTAMP_MS
+    append_timestamp_ms: int = NO_TIMESTAMP_MS
+    oldest_ms: int | None = None
+
+    @property
+    def objects(self) -> tuple[ObjectRef, ...]:
+        """A gap has no objects."""
+        return ()
+
+
+Entry = ArchivedSegment | Chunk | Gap
+
+
+class OpenTransaction(NamedTuple):
+    """A transaction without a marker at the cut. A restore aborts it."""
+
+    producer_id: int
+    first_offset: int
+
+
+class Trim(NamedTuple):
+    """The records below an offset were deleted from the log at or before a time."""
+
+    offset: int
+    time_ms: int
+
+
+class EntryPage(Document, frozen=True, kw_only=True):
+    """Consecutive older entries."""
+
+    segments: tuple[ArchivedSegment, ...] = ()
+    chunks: tuple[Chunk, ...] = ()
+    gaps: tuple[Gap, ...] = ()
+
+    @classmethod
+    def of(cls, entries: Sequence[Span]) -> "EntryPage":
+        """Group entries by their kind."""
+        return EntryPage(
+            segments=tuple(entry for entry in entries if isinstance(entry, ArchivedSegment)),
+            chunks=tuple(entry for entry in entries if isinstance(entry, Chunk)),
+            gaps=tuple(entry for entry in entries if isinstance(entry, Gap)),
+        )
+
+
+class Manifest(EntryPage, frozen=True, kw_only=True):
+    """One version of a partition's backup. Its pages and entries cover exactly its offsets."""
+
+    start_offset: int
+    # The records below this offset were deleted from the log. It may be inside an entry.
+    log_start_offset: int
+    end_offset: int
+    pages: tuple[PageRef, ...] = ()
+    epochs: tuple[EpochStart, ...] = ()
+    # The producer snapshot at ``end_offset`` without aborted transactions, or empty.
+    producers: bytes = b""
+    open_transactions: tuple[OpenTransaction, ...] = ()
+    # The erasures up to this number have been applied.
+    erasure: int = 0
+    # When the records below ``log_start_offset`` were deleted, ascending.
+    trims: tuple[Trim, ...] = ()
+    # The head of the archive whose segments have replaced entries.
+    archive_head: str = ""
+    # When a compacted log was last copied as a whole. None for other logs.
+    recopied_ms: int | None = None
+
+    @property
+    def spans(self) -> list[PageRef | Entry]:
+        """The pages and the entries outside of pages, in offset order."""
+        return sorted((*self.pages, *self.segments, *self.chunks, *self.gaps), key=_BASE_OFFSET)
+
+    @property
+    def total(self) -> Span:
+        """The sizes and time bounds of all entries."""
+        return total_of(self.spans, self.start_offset, self.end_offset)
+
+
+def decode_manifest(data: bytes) -> Manifest:
+    """Parse a manifest. Raises CorruptManifestError and NewerFormatError."""
+    manifest = decode(data, Manifest)
+    spans = manifest.spans
+    starts = [*map(_BASE_OFFSET, spans), manifest.end_offset]
+    if starts != [manifest.start_offset, *(span.end_offset for span in spans)]:
+        raise CorruptManifestError("its entries do not cover its offsets")
+    return manifest
+
+
+def decode_entries(data: bytes) -> Sequence[Entry]:
+    """Parse a page. Raises CorruptManifestError and NewerFormatError."""
+    page = decode(data, EntryPage)
+    entries: list[Entry] = sorted((*page.segments, *page.chunks, *page.gaps), key=_BASE_OFFSET)
+    if not entries or any(a.end_offset != b.base_offset for a, b in pairwise(entries)):
+        raise CorruptManifestError("its entries are not consecutive")
+    return entries

@@ -1,0 +1,40 @@
+"""The keys of a backup's objects, which extend the layout in ``archive/manifests/names.py``.
+
+::
+
+    <cluster id>/<archive id or backup id>/                         the root
+        data/<topic id>/partition=<number>/<stem>.backup<suffix>    entries, pages and manifests
+        backups/points/<stem>.backup.point.json                     points, committed or not
+        backups/published/<stem>.backup.point.json                  copies of committed points
+
+The sequence number in a stem is that of the point for which the object is written.
+"""
+
+from random import Random
+
+from millstream_server.archive.manifests.names import BACKUP, Stem
+
+CHUNK = ".chunk.zst"
+MANIFEST = ".manifest.json"
+POINT = ".point.json"
+
+
+def new_stem(sequence: int, random: Random) -> Stem:
+    """Return a stem that has never been used, for objects of the point with this number."""
+    stem = Stem.new(sequence, 0, random)
+    return stem._replace(token=f"{stem.token}{BACKUP}")
+
+
+def is_backup_object(name: str) -> bool:
+    """Return True if an object belongs to a backup, and False if it belongs to the archive."""
+    return BACKUP in name
+
+
+def points_folder(root: str) -> str:
+    """Return the folder of the points to which the metadata can refer."""
+    return f"{root}/backups/points"
+
+
+def published_folder(root: str) -> str:
+    """Return the folder in which a restore finds the committed points."""
+    return f"{root}/backups/published"

@@ -1,0 +1,96 @@
+"""A backup point: the metadata and the partition manifests of one cut.
+
+A restore reads a point without any reference to it, so the object begins with its own checksum:
+``{"crc32c": 123, "point": {…}}``.
+"""
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import google_crc32c
+from msgspec import Meta, Raw, Struct
+
+from millstream_server.archive.manifests.format import (
+    CorruptManifestError,
+    Document,
+    ObjectRef,
+    decode,
+    encode,
+)
+from millstream_server.archive.manifests.names import PartitionFolder
+
+
+class PartitionBackup(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A manifest, and enough of its content to see without a request whether it is current."""
+
+    partition: int
+    manifest: ObjectRef
+    start_offset: int
+    log_start_offset: int
+    end_offset: int
+    # The leader epoch of the last record, or 0.
+    last_epoch: int = 0
+    size_bytes: int = 0
+    record_bytes: int = 0
+    append_timestamp_ms: int = 0
+    has_open_transactions: bool = False
+    erasure: int = 0
+    archive_head: str = ""
+    # When the oldest records that can expire next were deleted from the log.
+    trimmed_ms: int | None = None
+    recopied_ms: int | None = None
+    # If the partition missed this point's cut, the time of the last cut that included it.
+    stale_since_ms: int | None = None
+
+
+class TopicBackup(Struct, frozen=True, kw_only=True):
+    """A topic's manifests. A partition that was never copied has none."""
+
+    name: str
+    topic_id: Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
+    # The exported settings, which outlive the topic.
+    settings: bytes = b""
+    partitions: tuple[PartitionBackup, ...] = ()
+    # The first cut at which the topic no longer existed.
+    deleted_ms: int | None = None
+
+    def folder(self, root: str, partition: int) -> PartitionFolder:
+        """Return the location of a partition's objects."""
+        return PartitionFolder(root, self.name, bytes.fromhex(self.topic_id), partition)
+
+
+class Point(Document, frozen=True, kw_only=True):
+    """Everything that a restore needs."""
+
+    cluster_id: str
+    sequence: int
+    cut_ms: int
+    # The exported metadata.
+    metadata: bytes
+    topics: tuple[TopicBackup, ...]
+
+    def partitions(self, root: str) -> Iterator[tuple[PartitionFolder, PartitionBackup]]:
+        """Yield all partitions, including those of deleted topics."""
+        for topic in self.topics:
+            for backup in topic.partitions:
+                yield topic.folder(root, backup.partition), backup
+
+
+class _Envelope(Document, frozen=True, kw_only=True):
+    crc32c: int
+    point: Raw
+
+
+def encode_point(point: Point) -> bytes:
+    """Return the content of a point's object."""
+    data = encode(point)
+    return encode(_Envelope(crc32c=google_crc32c.value(data), point=Raw(data)))
+
+
+def decode_point(data: bytes) -> Point:
+    """Parse a point. Raises CorruptManifestError and NewerFormatError."""
+    envelope = decode(data, _Envelope)
+    content = bytes(envelope.point)
+    if google_crc32c.value(content) != envelope.crc32c:
+        raise CorruptManifestError("its checksum does not match")
+    return decode(content, Point)

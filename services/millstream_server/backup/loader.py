@@ -1,0 +1,93 @@
+"""Downloads the manifests and chunks of a backup."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import Protocol
+
+from millstream_server.archive.loader import ManifestLoader, between, decoding
+from millstream_server.archive.manifests.format import ObjectRef, PageRef, Span, decode_aborted
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.backup.format.chunks import decode_chunk
+from millstream_server.backup.format.manifest import (
+    Chunk,
+    Entry,
+    Gap,
+    Manifest,
+    decode_entries,
+    decode_manifest,
+)
+from millstream_server.runtime.system.interfaces import T
+from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot
+from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
+from millstream_server.storage.model.snapshot import Snapshot
+
+
+class Offload(Protocol):
+    """Runs a blocking job outside of the event loop."""
+
+    def __call__(self, job: Callable[[], T], /) -> Awaitable[T]:
+        """Return the job's result, or raise its exception."""
+
+
+class BackupLoader:
+    """Reads the backups in one store, and caches all but chunks. Its methods raise StoreError."""
+
+    def __init__(self, store: ObjectStore, bytes_max: int = 4 * 1024 * 1024) -> None:
+        self.store = store
+        self._documents = ManifestLoader(store, bytes_max)
+
+    async def manifest(self, folder: PartitionFolder, ref: ObjectRef) -> Manifest:
+        """Return a partition's manifest."""
+        return await self._documents.load(folder, ref, decode_manifest)
+
+    async def page(self, folder: PartitionFolder, ref: PageRef) -> Sequence[Entry]:
+        """Return the entries of a page."""
+        return await self._documents.load(folder, ref.page, decode_entries)
+
+    async def entries(
+        self,
+        folder: PartitionFolder,
+        manifest: Manifest,
+        start_offset: int = 0,
+        end_offset: int | None = None,
+        *,
+        where: Callable[[Span], bool] | None = None,
+    ) -> AsyncIterator[Entry]:
+        """Yield the entries that overlap a range of offsets, in order. ``where`` filters both
+        entries and pages, and a page that it rejects is not downloaded."""
+        end = manifest.end_offset if end_offset is None else end_offset
+        for span in filter(where, between(manifest.spans, start_offset, end)):
+            entries = await self.page(folder, span) if isinstance(span, PageRef) else [span]
+            for entry in filter(where, between(entries, start_offset, end)):
+                yield entry
+
+    async def entry_at(
+        self, folder: PartitionFolder, manifest: Manifest, offset: int
+    ) -> Entry | None:
+        """Return the entry that covers an offset, or None if the manifest does not."""
+        found = [entry async for entry in self.entries(folder, manifest, offset, offset + 1)]
+        return found[0] if found else None
+
+    async def batches(self, folder: PartitionFolder, chunk: Chunk, offload: Offload) -> bytes:
+        """Return the framed batches of a chunk."""
+        key = folder.key(chunk.data.name)
+        data = await self.store.get_range(key, 0, chunk.data.size_bytes)
+        with decoding(self.store, key):
+            return await offload(lambda: decode_chunk(chunk, bytes(data)))
+
+    async def aborted(
+        self, folder: PartitionFolder, entry: Entry
+    ) -> tuple[AbortedTransaction, ...]:
+        """Return the aborted transactions that overlap an entry, without the open ones."""
+        if isinstance(entry, Gap) or entry.aborted is None:
+            return ()
+        return await self._documents.load(folder, entry.aborted, decode_aborted)
+
+    async def snapshot_at(
+        self, folder: PartitionFolder, manifest: Manifest, offset: int
+    ) -> Snapshot:
+        """Return the producer state from which the batches from an offset on can be replayed."""
+        snapshot = decode_snapshot(manifest.producers) if manifest.producers else Snapshot()
+        if entry := await self.entry_at(folder, manifest, offset):
+            snapshot.aborted = AbortedIndex(await self.aborted(folder, entry))
+        return snapshot.before(offset)
