@@ -64,8 +64,14 @@ class Delta(Struct, frozen=True):
         return self.previous.catalog.revision != self.image.catalog.revision
 
     @property
+    def backups_changed(self) -> bool:
+        """True if a backup, a restore or an erasure began or made progress."""
+        before, after = self.previous.backups, self.image.backups
+        return before is not after and before != after
+
+    @property
     def empty(self) -> bool:
-        """True if nothing changed that nodes act on, apart from the archive."""
+        """True if nothing changed that nodes act on, apart from the archive and backups."""
         return not (
             self.changed_node_ids
             or self.removed_nodes

@@ -16,21 +16,29 @@ from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from millstream_metadata.archive import ArchiveState
+from millstream_metadata.backups import BackupState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import DefaultRetention
-from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION, TRANSACTIONS_VERSION
+from millstream_metadata.metadata_version import (
+    ALERTS_VERSION,
+    BACKUP_VERSION,
+    FIRST_VERSION,
+    TRANSACTIONS_VERSION,
+)
 from millstream_metadata.security.state import SecurityState
 
 OFFSETS_TOPIC = "__consumer_offsets"
 TRANSACTIONS_TOPIC = "__transaction_state"
 ALERT_STATE_TOPIC = "__alert_state"
 ALERT_HISTORY_TOPIC = "__alert_history"
+ERASURES_TOPIC = "__erasures"
 #: The names of the internal topics, and the metadata version from which each is reserved.
 INTERNAL_TOPICS: Mapping[str, int] = {
     OFFSETS_TOPIC: FIRST_VERSION,
     TRANSACTIONS_TOPIC: TRANSACTIONS_VERSION,
     ALERT_STATE_TOPIC: ALERTS_VERSION,
     ALERT_HISTORY_TOPIC: ALERTS_VERSION,
+    ERASURES_TOPIC: BACKUP_VERSION,
 }
 FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
@@ -356,6 +364,7 @@ class Image(Struct, frozen=True, dict=True):
     retention: DefaultRetention = field(default_factory=DefaultRetention)
     catalog: Catalog = field(default_factory=Catalog)
     archive: ArchiveState = field(default_factory=ArchiveState)
+    backups: BackupState = field(default_factory=BackupState)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
 from millstream_metadata.archive import ArchiveState
+from millstream_metadata.backups import BackupState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import (
     DefaultRetention,
@@ -80,6 +81,7 @@ def encode_image(image: Image) -> bytes:
         ],
         catalog=image.catalog.snapshot() if image.catalog.revision else None,
         archive=image.archive.record() if image.archive.archive_id else None,
+        backups=None if image.backups == BackupState() else image.backups.record(),
     )
     marker = _MARKER if image.metadata_version > FIRST_VERSION else b""
     pieces = [marker, head.SerializeToString(deterministic=True)]
@@ -119,6 +121,7 @@ def decode_image(data: bytes) -> Image:
         ),
         catalog=Catalog().changed(snapshot.catalog),
         archive=ArchiveState.of(snapshot.archive),
+        backups=BackupState.of(snapshot.backups),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

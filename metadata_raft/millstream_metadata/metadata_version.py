@@ -18,6 +18,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   command ``ChangeCatalog`` and the topics ``__alert_state`` and ``__alert_history``.
 - Version 8 (release 0.4.0) adds the archive: its id, the pointers to the partitions' manifests, and
   the tombstones of deleted topics.
+- Version 9 (release 0.4.0) adds backups, restores and erasures, with the topic ``__erasures``.
 """
 
 from collections.abc import Mapping
@@ -44,8 +45,10 @@ SEALING_VERSION = 6
 ALERTS_VERSION = 7
 #: The version from which brokers use an archive.
 ARCHIVE_VERSION = 8
+#: The version from which a cluster can be backed up and restored, and records can be erased.
+BACKUP_VERSION = 9
 #: The highest version that this software supports.
-LATEST_VERSION = 8
+LATEST_VERSION = 9
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -80,6 +83,8 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "bind_archive": ARCHIVE_VERSION,
     "commit_archive_pointers": ARCHIVE_VERSION,
     "forget_deleted_topics": ARCHIVE_VERSION,
+    "change_backups": BACKUP_VERSION,
+    "attach_sources": BACKUP_VERSION,
 }
 
 
@@ -102,10 +107,19 @@ def check_supported(version: int) -> None:
 
 def check_transactions_allowed(version: int) -> None:
     """Raise ServiceError UNSUPPORTED if a cluster with this version cannot have transactions."""
-    if version < TRANSACTIONS_VERSION:
+    _check_allowed("transactions", TRANSACTIONS_VERSION, version)
+
+
+def check_backups_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if this version has no backups, restores and erasures."""
+    _check_allowed("backups, restores and erasures", BACKUP_VERSION, version)
+
+
+def _check_allowed(features: str, needed: int, version: int) -> None:
+    if version < needed:
         raise ServiceError(
             Reason.UNSUPPORTED,
-            f"transactions need metadata version {TRANSACTIONS_VERSION}, but the cluster has "
+            f"{features} need metadata version {needed}, but the cluster has "
             f"version {version}: upgrade all nodes, and check their metadata.version.max",
         )
 

@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 from msgspec.structs import replace
 
-from millstream_metadata.commands import archive, nodes, partitions, topics
+from millstream_metadata.commands import archive, backups, nodes, partitions, topics
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.default_retention import report_of, settings_of
 from millstream_metadata.delta import Delta
@@ -88,6 +88,7 @@ def _apply(image: Image, entry: pb.MetadataEntry) -> Applied:
     for command in entry.commands:
         builder.version += 1
         _apply_command(builder, command)
+    backups.settle(builder)
     reply = _finished_reply(entry.reply, builder)
     if request_id is not None:
         _remember(builder, request_id.session_id, request_id.sequence, reply)
@@ -227,6 +228,8 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "bind_archive": archive.apply_bind_archive,
     "commit_archive_pointers": archive.apply_commit_pointers,
     "forget_deleted_topics": archive.apply_forget_deleted_topics,
+    "change_backups": backups.apply_change_backups,
+    "attach_sources": backups.apply_attach_sources,
 }
 
 

@@ -18,6 +18,7 @@ def apply_bind_archive(builder: ImageBuilder, command: pb.BindArchive) -> None:
     if builder.archive.archive_id != command.replaced_id:
         raise ServiceError(Reason.VERSION_CONFLICT, "the cluster already has an archive")
     builder.archive = ArchiveState(command.archive_id)
+    builder.backups = replace(builder.backups, commit=None)
     for topic in builder.base.topics.values():
         if (configs := tiering.marked(topic.configs)) != topic.configs:
             builder.put_topic(replace(topic, configs=configs))

@@ -50,6 +50,7 @@ class ImageBuilder:
         self.retention = base.retention
         self.catalog = base.catalog
         self.archive = base.archive
+        self.backups = base.backups
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -229,6 +230,7 @@ class ImageBuilder:
             retention=self.retention,
             catalog=self.catalog,
             archive=self.archive,
+            backups=self.backups,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )

@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
+from millstream_metadata.commands.backups import apply_change_backups
+from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.decisions import archive, elections, in_sync, reassignments, topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
@@ -131,6 +133,16 @@ def _confirm_retention(
     return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(confirm_retention=command),))
 
 
+def _change_backups(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    trial = ImageBuilder(image)
+    apply_change_backups(trial, body)
+    if trial.backups == image.backups:
+        return Decision(pb.ExecuteResponse())
+    return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(change_backups=body),))
+
+
 _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] = {
     "open_request_session": _open_request_session,
     "open_owned_session": _open_request_session,
@@ -158,4 +170,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "bind_archive": archive.bind_archive,
     "commit_archive_pointers": archive.commit_pointers,
     "forget_deleted_topics": archive.forget_deleted_topics,
+    "change_backups": _change_backups,
+    "ensure_erasures_topic": topics.ensure_erasures_topic,
+    "create_restored_topic": topics.create_restored_topic,
 }

@@ -18,6 +18,7 @@ from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.image import (
     ALERT_HISTORY_TOPIC,
     ALERT_STATE_TOPIC,
+    ERASURES_TOPIC,
     FLUSH_FSYNC,
     INTERNAL_TOPICS,
     OFFSETS_TOPIC,
@@ -25,7 +26,7 @@ from millstream_metadata.image import (
     Image,
     TopicState,
 )
-from millstream_metadata.metadata_version import check_transactions_allowed
+from millstream_metadata.metadata_version import check_backups_allowed, check_transactions_allowed
 from millstream_metadata.partitions.placement import (
     broker_loads,
     check_takes_replicas,
@@ -52,6 +53,12 @@ _ALERT_TOPIC_CONFIGS = {
         "retention.bytes": str(256 * 1024 * 1024),
         **_SYNCED,
     },
+}
+_ERASURES_TOPIC_CONFIGS = {
+    "cleanup.policy": "delete",
+    "retention.ms": "-1",
+    "retention.bytes": "-1",
+    **_SYNCED,
 }
 
 # The replicas that a client chose for each new partition. None means that they are placed by load
@@ -230,6 +237,35 @@ def alert_topics(
         elif not topic.internal:
             raise _name_in_use("alerts", name)
     return commands
+
+
+def ensure_erasures_topic(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    check_backups_allowed(image.metadata_version)
+    if (topic := image.topic(ERASURES_TOPIC)) is None:
+        configs = _ERASURES_TOPIC_CONFIGS
+        return _internal_topic(image, ERASURES_TOPIC, topic_id, 1, configs, defaults)
+    if not topic.internal:
+        raise _name_in_use("erasures", ERASURES_TOPIC)
+    return Decision(pb.ExecuteResponse())
+
+
+def create_restored_topic(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    topic_id = body.attachment.topic_id
+    if topic_id in image.topics:
+        return Decision(pb.ExecuteResponse())
+    if not image.backups.is_importing:
+        _refuse_reserved(image, body.name)
+    factor = min(body.replication_factor, _broker_count(image)) or 1
+    configs = dict(as_set(body.configs))
+    command = _addition(image, body.name, topic_id, body.partition_count, factor, configs, defaults)
+    command.internal = body.internal
+    creation, *moves = _creation(image, command)
+    attachment = command_pb.MetadataCommand(attach_sources=body.attachment)
+    return Decision(pb.ExecuteResponse(), (creation, attachment, *moves))
 
 
 def _name_in_use(feature: str, name: str) -> ServiceError:

@@ -30,7 +30,7 @@ class PointerCommit(Struct, frozen=True):
 async def bind_archive(plane: MetadataPlane, archive_id: str, replaced_id: str = "") -> str:
     """Propose the id of a new marker, and return the cluster's id. The first proposal wins."""
     binding = command_pb.BindArchive(archive_id=archive_id, replaced_id=replaced_id)
-    await _execute(plane, pb.ExecuteRequest(bind_archive=binding))
+    await execute_and_wait(plane, pb.ExecuteRequest(bind_archive=binding))
     return plane.image.archive.archive_id
 
 
@@ -52,7 +52,7 @@ async def commit_pointers(
                 resumes=commit.resumes,
                 archive_id=commit.archive_id,
             )
-        response = await _execute(plane, pb.ExecuteRequest(commit_archive_pointers=batch))
+        response = await execute_and_wait(plane, pb.ExecuteRequest(commit_archive_pointers=batch))
         errors += [
             ServiceError(Reason(result.reason), result.message) if result.reason else None
             for result in response.archive_commits
@@ -63,10 +63,11 @@ async def commit_pointers(
 async def forget_deleted_topics(plane: MetadataPlane, topic_ids: Iterable[bytes]) -> None:
     """Remove the tombstones of topics that have no objects left."""
     topics = command_pb.ForgetDeletedTopics(topic_ids=topic_ids)
-    await _execute(plane, pb.ExecuteRequest(forget_deleted_topics=topics))
+    await execute_and_wait(plane, pb.ExecuteRequest(forget_deleted_topics=topics))
 
 
-async def _execute(plane: MetadataPlane, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
+async def execute_and_wait(plane: MetadataPlane, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
+    """Execute a write, and wait until the node's own image shows it."""
     response = await plane.execute(request)
     await plane.wait_for_version(response.version)
     return response

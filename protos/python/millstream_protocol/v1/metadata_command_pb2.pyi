@@ -15,6 +15,7 @@ from millstream.v1 import alert_service_pb2 as _alert_service_pb2
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
 from millstream.v1 import saved_search_service_pb2 as _saved_search_service_pb2
 from millstream.v1 import security_service_pb2 as _security_service_pb2
+from millstream_protocol.v1 import backup_metadata_pb2 as _backup_metadata_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -143,6 +144,8 @@ class MetadataCommand(_message.Message):
     BIND_ARCHIVE_FIELD_NUMBER: _builtins.int
     COMMIT_ARCHIVE_POINTERS_FIELD_NUMBER: _builtins.int
     FORGET_DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    CHANGE_BACKUPS_FIELD_NUMBER: _builtins.int
+    ATTACH_SOURCES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -267,6 +270,14 @@ class MetadataCommand(_message.Message):
     def forget_deleted_topics(self) -> Global___ForgetDeletedTopics:
         """See `ForgetDeletedTopics`."""
 
+    @_builtins.property
+    def change_backups(self) -> _backup_metadata_pb2.ChangeBackups:
+        """See `ChangeBackups`."""
+
+    @_builtins.property
+    def attach_sources(self) -> _backup_metadata_pb2.AttachSources:
+        """See `AttachSources`."""
+
     def __init__(
         self,
         *,
@@ -301,12 +312,14 @@ class MetadataCommand(_message.Message):
         bind_archive: Global___BindArchive | None = ...,
         commit_archive_pointers: Global___CommitArchivePointers | None = ...,
         forget_deleted_topics: Global___ForgetDeletedTopics | None = ...,
+        change_backups: _backup_metadata_pb2.ChangeBackups | None = ...,
+        attach_sources: _backup_metadata_pb2.AttachSources | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1403,6 +1416,7 @@ class ImageSnapshot(_message.Message):
     RETENTION_REPORTS_FIELD_NUMBER: _builtins.int
     CATALOG_FIELD_NUMBER: _builtins.int
     ARCHIVE_FIELD_NUMBER: _builtins.int
+    BACKUPS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1457,6 +1471,10 @@ class ImageSnapshot(_message.Message):
     def archive(self) -> Global___ArchiveRecord:
         """Unset until the cluster is bound to an archive."""
 
+    @_builtins.property
+    def backups(self) -> _backup_metadata_pb2.BackupsRecord:
+        """Unset without backups, restores and erasures."""
+
     def __init__(
         self,
         *,
@@ -1478,10 +1496,11 @@ class ImageSnapshot(_message.Message):
         retention_reports: _abc.Iterable[Global___RetentionReport] | None = ...,
         catalog: Global___ChangeCatalog | None = ...,
         archive: Global___ArchiveRecord | None = ...,
+        backups: _backup_metadata_pb2.BackupsRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "catalog", b"catalog", "security", b"security"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backups", b"backups", "catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,29 @@
+"""The part of the metadata that a backup stores."""
+
+from msgspec.structs import replace
+
+from millstream_metadata.backups import BackupState
+from millstream_metadata.default_retention import DefaultRetention
+from millstream_metadata.image import Image
+from millstream_metadata.image_codec import encode_image
+
+
+def export_metadata(image: Image) -> bytes:
+    """Return a snapshot for ``decode_image`` with only what a restore needs. Credentials are
+    hashes already. The URLs of alert destinations are secrets, so they are left out."""
+    destinations = {
+        name: replace(destination, url="")
+        for name, destination in image.catalog.destinations.items()
+    }
+    return encode_image(
+        Image(
+            cluster_id=image.cluster_id,
+            metadata_version=image.metadata_version,
+            next_producer_id=image.next_producer_id,
+            topics=image.topics,
+            security=image.security,
+            retention=DefaultRetention(image.retention.applied()),
+            catalog=replace(image.catalog, destinations=destinations),
+            backups=BackupState(erasures=image.backups.erasures),
+        )
+    )
