@@ -212,6 +212,120 @@ class ListShardsRequest(_message.Message):
 Global___ListShardsRequest: _TypeAlias = ListShardsRequest  # noqa: Y015
 
 @_typing.final
+class HoldCommitsRequest(_message.Message):
+    """The shards whose commits must wait."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ShardEpochsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HOLD_ID_FIELD_NUMBER: _builtins.int
+    SHARD_EPOCHS_FIELD_NUMBER: _builtins.int
+    TIMEOUT_MS_FIELD_NUMBER: _builtins.int
+    hold_id: _builtins.bytes
+    """A random id. Empty: delay nothing, and only wait for the commits in progress."""
+    timeout_ms: _builtins.int
+    """The hold expires after this time."""
+    @_builtins.property
+    def shard_epochs(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The epoch of each shard, by number. The call fails unless this node serves all of them in these epochs."""
+
+    def __init__(
+        self,
+        *,
+        hold_id: _builtins.bytes = ...,
+        shard_epochs: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        timeout_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hold_id", b"hold_id", "shard_epochs", b"shard_epochs", "timeout_ms", b"timeout_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HoldCommitsRequest: _TypeAlias = HoldCommitsRequest  # noqa: Y015
+
+@_typing.final
+class HoldCommitsResponse(_message.Message):
+    """Every commit that was decided before the call is complete."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HoldCommitsResponse: _TypeAlias = HoldCommitsResponse  # noqa: Y015
+
+@_typing.final
+class ReleaseCommitsRequest(_message.Message):
+    """The hold to release."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOLD_ID_FIELD_NUMBER: _builtins.int
+    SHARDS_FIELD_NUMBER: _builtins.int
+    hold_id: _builtins.bytes
+    """Id of the hold."""
+    @_builtins.property
+    def shards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Numbers of its shards."""
+
+    def __init__(
+        self,
+        *,
+        hold_id: _builtins.bytes = ...,
+        shards: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hold_id", b"hold_id", "shards", b"shards"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseCommitsRequest: _TypeAlias = ReleaseCommitsRequest  # noqa: Y015
+
+@_typing.final
+class ReleaseCommitsResponse(_message.Message):
+    """These shards have decided no commit since the hold began."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseCommitsResponse: _TypeAlias = ReleaseCommitsResponse  # noqa: Y015
+
+@_typing.final
 class TransactionOutcome(_message.Message):
     """The decision about a transaction."""
 

@@ -72,6 +72,16 @@ class TransactionCoordinatorServiceStub(object):
                 request_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.ListShardsRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_transaction__service__pb2.ListTransactionsResponse.FromString,
                 _registered_method=True)
+        self.HoldCommits = channel.unary_unary(
+                '/millstream_server.v1.TransactionCoordinatorService/HoldCommits',
+                request_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsResponse.FromString,
+                _registered_method=True)
+        self.ReleaseCommits = channel.unary_unary(
+                '/millstream_server.v1.TransactionCoordinatorService/ReleaseCommits',
+                request_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsResponse.FromString,
+                _registered_method=True)
 
 
 class TransactionCoordinatorServiceServicer(object):
@@ -128,6 +138,20 @@ class TransactionCoordinatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def HoldCommits(self, request, context):
+        """Delays new commit decisions in some shards, for a backup. Responds when every earlier commit has all its markers.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReleaseCommits(self, request, context):
+        """Releases a hold. Fails with UNAVAILABLE if the hold has expired or a shard was unloaded.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_TransactionCoordinatorServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -165,6 +189,16 @@ def add_TransactionCoordinatorServiceServicer_to_server(servicer, server):
                     servicer.List,
                     request_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.ListShardsRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_transaction__service__pb2.ListTransactionsResponse.SerializeToString,
+            ),
+            'HoldCommits': grpc.unary_unary_rpc_method_handler(
+                    servicer.HoldCommits,
+                    request_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsResponse.SerializeToString,
+            ),
+            'ReleaseCommits': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReleaseCommits,
+                    request_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -358,6 +392,60 @@ class TransactionCoordinatorService(object):
             '/millstream_server.v1.TransactionCoordinatorService/List',
             millstream__server_dot_v1_dot_transaction__services__pb2.ListShardsRequest.SerializeToString,
             millstream_dot_v1_dot_transaction__service__pb2.ListTransactionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def HoldCommits(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.TransactionCoordinatorService/HoldCommits',
+            millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsRequest.SerializeToString,
+            millstream__server_dot_v1_dot_transaction__services__pb2.HoldCommitsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReleaseCommits(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.TransactionCoordinatorService/ReleaseCommits',
+            millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsRequest.SerializeToString,
+            millstream__server_dot_v1_dot_transaction__services__pb2.ReleaseCommitsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -50,6 +50,10 @@ class TransactionCoordinatorServiceStub:
     """Describes a transactional id."""
     List: _grpc.UnaryUnaryMultiCallable[_transaction_services_pb2.ListShardsRequest, _transaction_service_pb2.ListTransactionsResponse]
     """Lists the transactional ids of some shards."""
+    HoldCommits: _grpc.UnaryUnaryMultiCallable[_transaction_services_pb2.HoldCommitsRequest, _transaction_services_pb2.HoldCommitsResponse]
+    """Delays new commit decisions in some shards, for a backup. Responds when every earlier commit has all its markers."""
+    ReleaseCommits: _grpc.UnaryUnaryMultiCallable[_transaction_services_pb2.ReleaseCommitsRequest, _transaction_services_pb2.ReleaseCommitsResponse]
+    """Releases a hold. Fails with UNAVAILABLE if the hold has expired or a shard was unloaded."""
 
 @_typing.type_check_only
 class TransactionCoordinatorServiceAsyncStub(TransactionCoordinatorServiceStub):
@@ -72,6 +76,10 @@ class TransactionCoordinatorServiceAsyncStub(TransactionCoordinatorServiceStub):
     """Describes a transactional id."""
     List: _aio.UnaryUnaryMultiCallable[_transaction_services_pb2.ListShardsRequest, _transaction_service_pb2.ListTransactionsResponse]  # type: ignore[assignment]
     """Lists the transactional ids of some shards."""
+    HoldCommits: _aio.UnaryUnaryMultiCallable[_transaction_services_pb2.HoldCommitsRequest, _transaction_services_pb2.HoldCommitsResponse]  # type: ignore[assignment]
+    """Delays new commit decisions in some shards, for a backup. Responds when every earlier commit has all its markers."""
+    ReleaseCommits: _aio.UnaryUnaryMultiCallable[_transaction_services_pb2.ReleaseCommitsRequest, _transaction_services_pb2.ReleaseCommitsResponse]  # type: ignore[assignment]
+    """Releases a hold. Fails with UNAVAILABLE if the hold has expired or a shard was unloaded."""
 
 class TransactionCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every coordinator, to nodes of the cluster only. The calling node has checked the client's permissions. A coordinator
@@ -133,6 +141,22 @@ class TransactionCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_transaction_service_pb2.ListTransactionsResponse, _abc.Awaitable[_transaction_service_pb2.ListTransactionsResponse]]:
         """Lists the transactional ids of some shards."""
+
+    @_abc_1.abstractmethod
+    def HoldCommits(
+        self,
+        request: _transaction_services_pb2.HoldCommitsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transaction_services_pb2.HoldCommitsResponse, _abc.Awaitable[_transaction_services_pb2.HoldCommitsResponse]]:
+        """Delays new commit decisions in some shards, for a backup. Responds when every earlier commit has all its markers."""
+
+    @_abc_1.abstractmethod
+    def ReleaseCommits(
+        self,
+        request: _transaction_services_pb2.ReleaseCommitsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transaction_services_pb2.ReleaseCommitsResponse, _abc.Awaitable[_transaction_services_pb2.ReleaseCommitsResponse]]:
+        """Releases a hold. Fails with UNAVAILABLE if the hold has expired or a shard was unloaded."""
 
 def add_TransactionCoordinatorServiceServicer_to_server(servicer: TransactionCoordinatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

@@ -1,7 +1,8 @@
 """The client through which a node reaches the transaction coordinators of all nodes."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Protocol
 
@@ -147,6 +148,40 @@ class TransactionCoordinators:
             return tuple(sorted(found, key=lambda transaction: transaction.transactional_id))
 
         return await retry_while(attempt, _WAIT_S)
+
+    @asynccontextmanager
+    async def holding_commits(self, hold_id: bytes, timeout_ms: int) -> AsyncIterator[Image]:
+        """Run a block during which each transaction is committed in all its partitions or in none.
+        Yields an image with all those partitions. Raises ServiceError afterwards if a coordinator
+        may have decided a commit meanwhile, as it does after ``timeout_ms``."""
+        image = await self._plane.read_barrier()
+        owned: dict[int, dict[int, int]] = {}
+        for lease in image.transaction_shards:
+            owned.setdefault(owner_of(image, lease).node_id, {})[lease.shard] = lease.shard_epoch
+
+        def hold(node_id: int, own_id: bytes) -> Awaitable[Any]:
+            request = pb.HoldCommitsRequest(
+                hold_id=own_id, shard_epochs=owned[node_id], timeout_ms=timeout_ms
+            )
+            return self._call(image.nodes[node_id], "HoldCommits", request)
+
+        def release(node_id: int) -> Awaitable[Any]:
+            request = pb.ReleaseCommitsRequest(hold_id=hold_id, shards=owned[node_id])
+            return self._call(image.nodes[node_id], "ReleaseCommits", request)
+
+        # A stalled commit or coordinator fails this trial, which delays no producer.
+        await asyncio.gather(*(hold(node_id, b"") for node_id in owned))
+        try:
+            await asyncio.gather(*(hold(node_id, hold_id) for node_id in owned))
+            yield await self._plane.read_barrier() if owned else image
+        finally:
+            results = await asyncio.gather(*map(release, owned), return_exceptions=True)
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
+        # A coordinator may not know yet that it has been replaced.
+        if (await self._plane.read_barrier()).transaction_shards != image.transaction_shards:
+            raise ServiceError(Reason.NOT_COORDINATOR, "a transaction coordinator has changed")
 
     async def _ask(self, method: str, transactional_id: str, request: Any) -> Any:
         check_transactional_id(transactional_id)

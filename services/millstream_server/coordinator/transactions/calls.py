@@ -94,6 +94,7 @@ class TransactionCalls:
             lambda unused_id, core, now: core.end(
                 name, producer, unused_id, now, commit=request.commit, keep_epoch=wrapper.keep_epoch
             ),
+            commits=request.commit,
         )
         return public_pb.EndTransactionResponse(
             producer=following.message(), coordinator_id=self.node_id
@@ -132,6 +133,32 @@ class TransactionCalls:
             response.transactions.extend(describe(*entry, image, self.node_id) for entry in found)
         return response
 
+    async def _hold_commits(self, request: pb.HoldCommitsRequest) -> pb.HoldCommitsResponse:
+        image, timeout_s = self._plane.image, request.timeout_ms / 1000
+        shards = [self._shards.shard(image, number) for number in sorted(request.shard_epochs)]
+        for shard in shards:
+            if shard.lease.shard_epoch != request.shard_epochs[shard.lease.shard]:
+                raise ServiceError(Reason.NOT_COORDINATOR, f"shard {shard.lease.shard} has moved")
+            if request.hold_id:
+                shard.commit_holds.add(request.hold_id, timeout_s)
+        await asyncio.gather(*(shard.finish_commits(timeout_s) for shard in shards))
+        return pb.HoldCommitsResponse()
+
+    async def _release_commits(
+        self, request: pb.ReleaseCommitsRequest
+    ) -> pb.ReleaseCommitsResponse:
+        released = {
+            shard.lease.shard
+            for shard in self._shards.serving()
+            if shard.commit_holds.release(request.hold_id)
+        }
+        if not released.issuperset(request.shards):
+            raise ServiceError(
+                Reason.UNAVAILABLE,
+                f"node {self.node_id} resumed its commits before all leaders had responded",
+            )
+        return pb.ReleaseCommitsResponse()
+
     def _shard(self, name: str) -> TransactionRuntime:
         image = self._plane.image
         number = image.shard_of_group(name)
@@ -139,13 +166,15 @@ class TransactionCalls:
             raise ServiceError(Reason.COORDINATOR_LOADING, "the shards are being created")
         return self._shards.shard(image, number)
 
-    async def _run(self, name: str, request: _Request[T]) -> T:
+    async def _run(self, name: str, request: _Request[T], *, commits: bool = False) -> T:
         """Run a handler until it has a producer id, if it needs one, and no longer has to wait."""
         now_s = asyncio.get_running_loop().time
         end_s = now_s() + self._config.completion_wait_ms / 1000
         unused_id = 0
         while True:
             shard = self._shard(name)
+            if shard.commit_holds.delays(name, commits=commits):
+                await shard.commit_holds.wait(name)
             try:
                 reply = await shard.call(partial(request, unused_id))
             except ProducerIdNeededError:
@@ -204,6 +233,8 @@ _METHODS: dict[str, Callable[[TransactionCalls, Any], Any]] = {
     "AbortListed": TransactionCalls._abort_listed,
     "Describe": TransactionCalls._describe,
     "List": TransactionCalls._list,
+    "HoldCommits": TransactionCalls._hold_commits,
+    "ReleaseCommits": TransactionCalls._release_commits,
 }
 
 

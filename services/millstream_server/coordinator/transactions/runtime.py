@@ -8,11 +8,13 @@ from typing import Any
 import structlog
 
 from millstream_metadata.image import TRANSACTIONS_TOPIC, ShardLease
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.shards.config import ShardEvents, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import ShardLog
 from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntime
 from millstream_server.coordinator.shards.state_machine import ShardResult
+from millstream_server.coordinator.transactions.holds import CommitHolds
 from millstream_server.coordinator.transactions.outcomes import OutcomeSender
 from millstream_server.coordinator.transactions.records import TRANSACTION_CODEC, Transaction
 from millstream_server.coordinator.transactions.shard import Outcome, Result, TransactionShard
@@ -53,6 +55,26 @@ class TransactionRuntime(ShardRuntime[TransactionShard]):
         self._sender = sender
         self._outcomes = outcomes
         self._completing: dict[str, asyncio.Task[None]] = {}
+        self.commit_holds = CommitHolds()
+
+    async def finish_commits(self, timeout_s: float) -> None:
+        """Wait until the commits decided so far have all their markers. Raises ServiceError."""
+        # A decision is delivered only once it is stored, and this reply waits for earlier records.
+        await self.call(lambda _, __: Result(None), essential=True)
+        names = {
+            task: name
+            for name, task in self._completing.items()
+            if self.core.transactions[name].is_committed
+        }
+        if names:
+            await asyncio.wait(names, timeout=timeout_s)
+        for task, name in names.items():
+            if not task.done():
+                raise ServiceError(
+                    Reason.UNAVAILABLE,
+                    f"the commit of {shortened(name)!r} has not reached all its partitions",
+                )
+        self._check_serving(essential=True)
 
     async def wait_for_markers(self, name: str, timeout_s: float) -> None:
         """Wait until the id's transaction is complete, the shard stops serving or the time ends."""
@@ -86,6 +108,7 @@ class TransactionRuntime(ShardRuntime[TransactionShard]):
         for task in self._completing.values():
             task.cancel()
         self._completing.clear()
+        self.commit_holds.clear()
 
     def _log_fields(self) -> Mapping[str, object]:
         return {"id_count": len(self.core.transactions), "open_count": len(self.core.active)}
