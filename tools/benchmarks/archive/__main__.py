@@ -4,7 +4,7 @@ meets. A proxy adds DELAY milliseconds to every request, and counts requests and
 ONLY selects parts, separated by commas:
 
 - ``reads``: the cost of archiving MEGABYTES of logs, and then searches and a consumer without any
-  local record. Its goals are for MEGABYTES=10000, which needs up to that much disk space.
+  local record. Its goals are for MEGABYTES=10000, which needs that much disk space and 2 GB of RAM.
 - ``producers``: a producer's throughput and latency on a tiered and on a sealed topic, each for at
   least SECONDS.
 

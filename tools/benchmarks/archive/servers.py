@@ -15,6 +15,7 @@ from tests.fakes.s3_server import S3Bucket, S3Server
 from tests.fakes.store_proxy import StoreProxy
 
 T = TypeVar("T")
+_MEMORY = Path("/dev/shm")
 
 
 @dataclass(frozen=True)
@@ -49,10 +50,13 @@ class Servers:
 
 @contextmanager
 def running_servers(delay_ms: int) -> Iterator[Servers]:
-    """Run an empty archive in a temporary folder."""
+    """Run an empty archive in a temporary folder. It is in memory if the system allows, because a
+    real store's writes do not delay the node's syncs."""
+    memory = _MEMORY if _MEMORY.is_dir() else None
     with (
         tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder,
-        S3Server.minio(Path(folder, "minio")) as minio,
+        tempfile.TemporaryDirectory(prefix="millstream-bench-", dir=memory) as store_folder,
+        S3Server.minio(store_folder) as minio,
         StoreProxy(minio.endpoint) as proxy,
     ):
         proxy.delay_ms = delay_ms
