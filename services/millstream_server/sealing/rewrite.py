@@ -14,6 +14,7 @@ from millstream.record.batch import frame
 from millstream_server.logs.columns.schema import Column, merged_columns
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.derived import field_columns, read_index
+from millstream_server.sealing.erasing import remainder, row_offsets
 from millstream_server.sealing.files.job_files import Target, blaming, reading, writing
 from millstream_server.sealing.files.sources import batches_in, source_batches, source_headers
 from millstream_server.sealing.fill import Filler
@@ -26,8 +27,8 @@ from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.sealing.rows.groups import between, is_full
 from millstream_server.sealing.verify import ExpectedRows
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
+from millstream_server.storage.batches.erased_batches import erased_offsets
 from millstream_server.storage.batches.timestamp_types import has_append_time
-from millstream_server.storage.batches.trimmed_batches import trimmed
 from millstream_server.storage.sealed.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
 from millstream_server.storage.sealed.manifest import Undecodable
 from millstream_server.storage.sealed.outline import OutlineBuilder, needed_headers
@@ -61,7 +62,9 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
 
 def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None:
     """Return the field columns that suit the reusable row groups, or None to choose new ones. A
-    trim chooses new ones, because the name of a column may come from the removed lines."""
+    trim or an erasure chooses new ones, because a column's name may come from a removed line."""
+    if job.erased:
+        return None
     known = []
     for source in job.sources:
         if isinstance(source, SealedSource):
@@ -83,9 +86,8 @@ class _Rewrite:
         self._rows = rows
         self._aborted = AbortedBatches(job.aborted)
         headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
-        needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
-        # A trim may divide a producer's latest batch at the start offset.
-        self._outline = OutlineBuilder(needed | {job.start_offset})
+        self._needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
+        self._outline = OutlineBuilder(self._needed)
         self._decoded: list[DecodedBatch] = []
         self._decoded_bytes = 0
         self._undecodable: list[Undecodable] = []
@@ -106,12 +108,11 @@ class _Rewrite:
         for batch in batches:
             self._outline_file.write(frame(batch))
 
-    def _trimmed(self, batch: bytes, header: BatchHeader) -> list[tuple[bytes, BatchHeader]]:
-        if header.base_offset >= self._job.start_offset:
-            return [(batch, header)]
-        return [
-            (part, parse_header(part)) for part in trimmed(batch, header, self._job.start_offset)
-        ]
+    def _remainder(self, batch: bytes, header: BatchHeader) -> list[tuple[bytes, BatchHeader]]:
+        parts = remainder(batch, header, self._job)
+        if header.base_offset in self._needed:  # The parts have the later sequence numbers.
+            self._needed.update(part.base_offset for _, part in parts)
+        return parts
 
     def _add_without_rows(self, batch: bytes, header: BatchHeader) -> None:
         if header.record_count or header.is_control:
@@ -121,7 +122,7 @@ class _Rewrite:
 
     # -- plain segments --------------------------------------------------------------------------
     def _add_plain(self, whole: bytes, whole_header: BatchHeader) -> None:
-        for batch, header in self._trimmed(whole, whole_header):
+        for batch, header in self._remainder(whole, whole_header):
             if header.is_control or not header.record_count or self._aborted.transaction_of(header):
                 self._add_without_rows(batch, header)
             else:
@@ -158,39 +159,58 @@ class _Rewrite:
         with reading(self._files, source.paths.parquet) as file:
             sealed = SealedFile(file)
             ExpectedRows(header for _, header in source_batches(self._files, source)).check(sealed)
-            offsets = range(self._copy_outline(source, sealed), source.end_offset)
-            self._flush_decoded()
-            self._copy_rows(source, sealed, offsets)
-        self._undecodable += (
-            batch for batch in sealed.manifest.undecodable if batch.next_offset - 1 in offsets
-        )
+            self._copy_sealed(source, sealed)
 
-    def _copy_outline(self, source: SealedSource, sealed: SealedFile) -> int:
-        """Return the offset from which the source's rows must be copied. A placeholder that
-        contains the start offset is filled and sealed again, which already adds its rows."""
+    def _copy_sealed(self, source: SealedSource, sealed: SealedFile) -> None:
+        """A batch that loses some of its rows is filled and sealed again. The rows between such
+        batches are copied."""
         start_offset = rows_start = self._job.start_offset
+        reusable = self._reusable(source, sealed)
+        undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
+        filler = Filler(sealed)
         for batch, header in source_batches(self._files, source):
-            if not is_placeholder(header) or header.next_offset <= start_offset:
-                for part in self._trimmed(batch, header):
-                    self._add_without_rows(*part)
-            elif header.base_offset >= start_offset:
-                self._write(self._outline.add_placeholder(header, read_placeholder(batch, header)))
-            else:
-                for rebuilt in Filler(sealed).batches(batch, header):
+            if self._is_sealed_again(header, sealed):
+                self._copy_rows(sealed, reusable, range(rows_start, header.base_offset))
+                for rebuilt in filler.batches(batch, header):
                     self._add_plain(rebuilt, parse_header(rebuilt))
                 rows_start = header.next_offset
-        return rows_start
+            elif is_placeholder(header) and header.next_offset > start_offset:
+                self._write(self._outline.add_placeholder(header, read_placeholder(batch, header)))
+            else:
+                for part, part_header in self._remainder(batch, header):
+                    self._add_without_rows(part, part_header)
+                    if part_header.record_count and part_header.next_offset in undecodable:
+                        self._undecodable.append(undecodable[part_header.next_offset])
+        self._copy_rows(sealed, reusable, range(rows_start, source.end_offset))
 
-    def _copy_rows(self, source: SealedSource, sealed: SealedFile, offsets: range) -> None:
+    def _is_sealed_again(self, header: BatchHeader, sealed: SealedFile) -> bool:
+        job = self._job
+        if header.next_offset <= job.start_offset:
+            return False
+        if erased_offsets(header, job.erased):  # A batch that stayed in the outline may have rows.
+            return bool(row_offsets(sealed, header))
+        return is_placeholder(header) and header.base_offset < job.start_offset
+
+    def _reusable(self, source: SealedSource, sealed: SealedFile) -> list[Reusable]:
         columns = field_columns(sealed)
         (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
+        return [
+            Reusable(
+                columns,
+                bitmaps[number] if bitmaps else None,
+                summaries[number] if summaries else None,
+            )
+            for number in range(len(sealed.groups))
+        ]
+
+    def _copy_rows(self, sealed: SealedFile, reusable: Sequence[Reusable], offsets: range) -> None:
         for number in sealed.groups_in(offsets.start, offsets.stop) if offsets else ():
+            self._flush_decoded()
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
             if is_whole and is_full(group.size_bytes, self._job.group_bytes):
-                bitmap = bitmaps[number] if bitmaps else None
-                summary = summaries[number] if summaries else None
-                self._rows.add_group(sealed, number, Reusable(columns, bitmap, summary))
+                self._rows.add_group(sealed, number, reusable[number])
             else:
-                rows = sealed.read(number, schema.RECORDS.names)
+                read = sealed.read if is_whole else sealed.read_cached
+                rows = read(number, tuple(schema.RECORDS.names))
                 self._rows.add(between(rows, offsets.start, offsets.stop))

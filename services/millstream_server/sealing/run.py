@@ -2,6 +2,7 @@
 
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.archived import divide, fill_piece
+from millstream_server.sealing.erasing import erase, find_erased
 from millstream_server.sealing.files.job_files import JobError
 from millstream_server.sealing.fill import fill, unseal
 from millstream_server.sealing.parquet.reader import ReadCache
@@ -10,8 +11,10 @@ from millstream_server.sealing.verify import verify
 from millstream_server.storage.sealed.cached import NotCachedError
 from millstream_server.storage.sealed.jobs import (
     DivideJob,
+    EraseJob,
     FillJob,
     FillPieceJob,
+    FindErasedJob,
     Job,
     NotCached,
     Result,
@@ -36,6 +39,10 @@ def run_job(job: Job, files: Files, cache: ReadCache | None = None) -> Result:
                 return rewrite(job, files)
             case UnsealJob():
                 return unseal(job, files)
+            case EraseJob():
+                return erase(job, files)
+            case FindErasedJob():
+                return find_erased(job, files)
             case VerifyJob():
                 return verify(job, files)
     except JobError as error:

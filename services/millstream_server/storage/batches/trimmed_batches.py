@@ -53,11 +53,16 @@ def _trim_kafka(batch: bytes, header: BatchHeader, offset: int) -> list[bytes]:
 
 def _divide(header: BatchHeader, offset: int) -> tuple[list[bytes], BatchHeader]:
     """Return an empty batch for the offsets below ``offset``, and the header for the others."""
-    removed = offset - header.base_offset
-    sequence = (header.base_sequence + removed) % SEQUENCE_MODULUS if header.producer_id else 0
-    rest = header._replace(
-        base_offset=offset,
-        last_offset_delta=header.last_offset_delta - removed,
+    before = emptied(header_for(header, header.base_offset, offset), keep_transaction=True)
+    return [before], header_for(header, offset, header.next_offset)
+
+
+def header_for(header: BatchHeader, base_offset: int, next_offset: int) -> BatchHeader:
+    """Return a header with the offsets and the sequence numbers of a part of a batch."""
+    skipped = base_offset - header.base_offset
+    sequence = (header.base_sequence + skipped) % SEQUENCE_MODULUS if header.producer_id else 0
+    return header._replace(
+        base_offset=base_offset,
+        last_offset_delta=next_offset - base_offset - 1,
         base_sequence=sequence | header.base_sequence & RETYPED,
     )
-    return [emptied(header._replace(last_offset_delta=removed - 1), keep_transaction=True)], rest

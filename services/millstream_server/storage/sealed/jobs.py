@@ -8,6 +8,7 @@ from enum import Enum
 
 from msgspec import Struct, msgpack
 
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.sealed.cached import CachedRanges, Missing, Range
 
@@ -61,6 +62,8 @@ class RewriteJob(Struct, frozen=True, tag=True):
     superseded_producers: frozenset[int] = frozenset()
     # The target size of the records in a row group.
     group_bytes: int = 4 * 1024 * 1024
+    # These records are removed too, whether they are committed or aborted.
+    erased: ErasedOffsets = ErasedOffsets()
 
 
 class Rewritten(Struct, frozen=True, tag=True):
@@ -81,10 +84,33 @@ class UnsealJob(Struct, frozen=True, tag=True):
     target_path: str
 
 
+class EraseJob(Struct, frozen=True, tag=True):
+    """Copies a plain segment without the erased records and those below ``start_offset``. The copy
+    stays plain, so the source may extend beyond the last stable offset."""
+
+    source: PlainSource
+    target_path: str
+    start_offset: int
+    erased: ErasedOffsets
+
+
 class Unsealed(Struct, frozen=True, tag=True):
     """The size of a new plain segment."""
 
     size_bytes: int
+
+
+class FindErasedJob(Struct, frozen=True, tag=True):
+    """Checks whether a segment still has any of the erased records. It needs no search index."""
+
+    source: Source
+    erased: ErasedOffsets
+
+
+class FoundErased(Struct, frozen=True, tag=True):
+    """The result of a ``FindErasedJob``."""
+
+    is_found: bool
 
 
 class FillJob(Struct, frozen=True, tag=True):
@@ -191,16 +217,27 @@ class Failed(Struct, frozen=True, tag=True):
     errno: int = 0
 
 
-Job = RewriteJob | UnsealJob | FillJob | DivideJob | FillPieceJob | VerifyJob
-Result = Rewritten | Unsealed | Filled | Divided | NotCached | Verified | Failed
+Job = (
+    RewriteJob
+    | UnsealJob
+    | EraseJob
+    | FindErasedJob
+    | FillJob
+    | DivideJob
+    | FillPieceJob
+    | VerifyJob
+)
+Result = Rewritten | Unsealed | FoundErased | Filled | Divided | NotCached | Verified | Failed
 
-_JOBS: msgpack.Decoder[Job] = msgpack.Decoder(Job)
+_JOBS: msgpack.Decoder[Job] = msgpack.Decoder(
+    Job, dec_hook=lambda _, runs: ErasedOffsets(map(ErasedRun._make, runs))
+)
 _RESULTS: msgpack.Decoder[Result] = msgpack.Decoder(Result)
 
 
 def encode(message: Job | Result) -> bytes:
     """Encode a job or a result for another process of the same version."""
-    return msgpack.encode(message)
+    return msgpack.encode(message, enc_hook=lambda erased: erased.runs)
 
 
 def decode_job(data: bytes) -> Job:
