@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from millstream_metadata.backups import BackupState
 from millstream_metadata.default_retention import DefaultRetention
-from millstream_metadata.image import Image
+from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import encode_image
 
 
@@ -27,3 +27,8 @@ def export_metadata(image: Image) -> bytes:
             backups=BackupState(erasures=image.backups.erasures),
         )
     )
+
+
+def export_topic(topic: TopicState) -> bytes:
+    """Return a snapshot with only this topic, which a backup keeps after the topic's deletion."""
+    return encode_image(Image(topics={topic.topic_id: topic}))

@@ -277,6 +277,8 @@ class RestoreOrigin(_message.Message):
     NEXT_PRODUCER_ID_FIELD_NUMBER: _builtins.int
     RETENTION_FIELD_NUMBER: _builtins.int
     ERASURES_FIELD_NUMBER: _builtins.int
+    ENDS_FIELD_NUMBER: _builtins.int
+    TIME_MS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """URL of the store."""
     root: _builtins.str
@@ -291,6 +293,8 @@ class RestoreOrigin(_message.Message):
     """True once all topics have been created."""
     next_producer_id: _builtins.int
     """The first producer id that the new cluster may assign."""
+    time_ms: _builtins.int
+    """When the restore began, milliseconds since 1970 UTC."""
     @_builtins.property
     def retention(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """The original's default retention, by node setting."""
@@ -298,6 +302,10 @@ class RestoreOrigin(_message.Message):
     @_builtins.property
     def erasures(self) -> _containers.RepeatedCompositeFieldContainer[Global___Erasure]:
         """The original's erasures. They are not stored as part of the origin."""
+
+    @_builtins.property
+    def ends(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredEnds]:
+        """The end offsets of the restored partitions, to which committed offsets are clamped."""
 
     def __init__(
         self,
@@ -311,14 +319,44 @@ class RestoreOrigin(_message.Message):
         next_producer_id: _builtins.int = ...,
         retention: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         erasures: _abc.Iterable[Global___Erasure] | None = ...,
+        ends: _abc.Iterable[Global___RestoredEnds] | None = ...,
+        time_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "erasures", b"erasures", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cut_ms", b"cut_ms", "ends", b"ends", "erasures", b"erasures", "is_imported", b"is_imported", "next_producer_id", b"next_producer_id", "retention", b"retention", "root", b"root", "sequence", b"sequence", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreOrigin: _TypeAlias = RestoreOrigin  # noqa: Y015
+
+@_typing.final
+class RestoredEnds(_message.Message):
+    """The end offsets of a topic in a backup point."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    END_OFFSETS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    @_builtins.property
+    def end_offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """By partition number."""
+
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        end_offsets: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offsets", b"end_offsets", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoredEnds: _TypeAlias = RestoredEnds  # noqa: Y015
 
 @_typing.final
 class RestoreSource(_message.Message):
@@ -338,6 +376,8 @@ class RestoreSource(_message.Message):
     SOURCE_TOPIC_ID_FIELD_NUMBER: _builtins.int
     FIRST_LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     REPORTS_FIELD_NUMBER: _builtins.int
+    TIME_MS_FIELD_NUMBER: _builtins.int
+    POINT_SEQUENCE_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
@@ -358,6 +398,10 @@ class RestoreSource(_message.Message):
     """Id of the topic in the backup."""
     first_leader_epoch: _builtins.int
     """The leader epoch with which the restored partition was created."""
+    time_ms: _builtins.int
+    """When the restore began, milliseconds since 1970 UTC."""
+    point_sequence: _builtins.int
+    """Sequence number of the point that has the manifest."""
     @_builtins.property
     def manifest(self) -> Global___StoredObject:
         """The partition manifest."""
@@ -381,10 +425,12 @@ class RestoreSource(_message.Message):
         source_topic_id: _builtins.bytes = ...,
         first_leader_epoch: _builtins.int = ...,
         reports: _abc.Iterable[Global___RestoreReport] | None = ...,
+        time_ms: _builtins.int = ...,
+        point_sequence: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "folder", b"folder", "manifest", b"manifest", "partition", b"partition", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "folder", b"folder", "manifest", b"manifest", "partition", b"partition", "point_sequence", b"point_sequence", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "time_ms", b"time_ms", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
