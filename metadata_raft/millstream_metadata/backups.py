@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 
 if TYPE_CHECKING:
-    from millstream_metadata.image import NodeState
+    from millstream_metadata.image import Image, NodeState
 
 
 class BackupState(Struct, frozen=True):
@@ -80,3 +81,14 @@ def unreported_brokers(erasure: pb.Erasure, nodes: Mapping[int, "NodeState"]) ->
         return []
     brokers = {node_id for node_id, node in nodes.items() if "broker" in node.roles}
     return sorted(brokers.difference(erasure.reported_node_ids))
+
+
+def check_imported(image: "Image", *, restores: bool) -> None:
+    """Raise a retriable ServiceError while the cluster lacks the users, ACLs or topics of its
+    backup. ``restores`` is True on a node with ``restore.from``."""
+    if image.awaits_import if restores else image.backups.is_importing:
+        raise ServiceError(
+            Reason.UNAVAILABLE,
+            "the cluster is being restored from a backup; if this lasts, see the controller's log",
+            indeterminate=False,
+        )

@@ -389,6 +389,13 @@ class Image(Struct, frozen=True, dict=True):
         topic = self.topic(TRANSACTIONS_TOPIC)
         return self.shards if topic is not None and topic.internal else ()
 
+    @property
+    def awaits_import(self) -> bool:
+        """True if ``restore.from`` applies: the cluster is empty, or its import is unfinished."""
+        if self.backups.origin is not None:
+            return self.backups.is_importing
+        return not self.topics and not self.catalog.revision and self.security == SecurityState()
+
     def shard_of_group(self, group_id: str) -> int | None:
         """Shard of a group; None while ``__consumer_offsets`` does not exist."""
         return shard_of_group(group_id, len(self.shards)) if self.shards else None

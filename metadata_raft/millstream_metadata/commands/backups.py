@@ -35,6 +35,7 @@ def apply_attach_sources(builder: ImageBuilder, command: pb.AttachSources) -> No
     for source in map(deepcopy, command.sources):
         if source.partition >= len(partitions):
             raise ServiceError(Reason.UNKNOWN_PARTITION, "a restore source has no partition")
+        source.MergeFrom(command.shared)
         source.topic_id, source.first_leader_epoch = topic_id, command.leader_epoch
         sources[topic_id, source.partition] = source
     _put_sources(builder, [], sources)
@@ -100,12 +101,10 @@ def _set_origin(builder: ImageBuilder, origin: pb.RestoreOrigin) -> None:
             raise ServiceError(Reason.VERSION_CONFLICT, "the cluster is not empty")
         builder.next_producer_id = max(builder.next_producer_id, origin.next_producer_id)
         _put_erasures(builder, map(deepcopy, origin.erasures))
-    if builder.backups.is_importing and origin.is_imported:
-        # This comes last, because a cluster without topics takes the retention of its nodes.
         builder.retention = replace(builder.retention, remembered=dict(origin.retention))
-        builder.settle_retention()
     del origin.erasures[:]
     builder.backups = replace(builder.backups, origin=origin)
+    builder.settle_retention()
 
 
 def _report_restores(builder: ImageBuilder, command: pb.RestoreReports) -> None:

@@ -197,7 +197,8 @@ class ImageBuilder:
         topics = self.base.topics if self._topics is None else self._topics
         self.retention = self.retention.settled(
             {node_id: node.roles for node_id, node in self._nodes.items()},
-            has_topics=any(not topic.internal for topic in topics.values()),
+            has_topics=self.backups.is_importing
+            or any(not topic.internal for topic in topics.values()),
         )
 
     def build(self) -> tuple[Image, Delta]:

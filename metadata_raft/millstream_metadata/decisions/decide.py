@@ -9,6 +9,7 @@ changed.
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from millstream_metadata.backups import check_imported
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.commands.backups import apply_change_backups
 from millstream_metadata.commands.image_builder import ImageBuilder
@@ -47,6 +48,10 @@ def decide(
         if known is not None:
             return Decision(pb.ExecuteResponse.FromString(known))
     decision = _DECIDE[kind](image, body, topic_id, defaults)
+    if kind != "create_restored_topic" and any(
+        command.HasField("add_topic") for command in decision.commands
+    ):
+        check_imported(image, restores=defaults.restores)
     if not decision.commands:
         decision.reply.version = image.version
         answer = decision.reply.WhichOneof("kind")

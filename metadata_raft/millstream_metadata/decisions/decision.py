@@ -33,6 +33,8 @@ class ClusterDefaults(Struct, frozen=True):
     topic_configs: Mapping[str, str] = field(default_factory=dict)
     # Whether archive.url is set. Topics may be created before a broker binds the cluster to it.
     has_archive: bool = False
+    # Whether restore.from is set.
+    restores: bool = False
     # Whether a name belongs to a log topic (log.topics).
     is_log_topic: Callable[[str], bool] = lambda name: False
 

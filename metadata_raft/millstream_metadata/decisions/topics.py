@@ -34,7 +34,7 @@ from millstream_metadata.partitions.placement import (
 )
 from millstream_metadata.partitions.redundancy import automatic_factor
 from millstream_metadata.topics import tiering, topic_config
-from millstream_metadata.topics.stored_configs import as_set
+from millstream_metadata.topics.stored_configs import ORIGINAL_TIMESTAMP_TYPE, as_set
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -263,6 +263,8 @@ def create_restored_topic(
     configs = dict(as_set(body.configs))
     command = _addition(image, body.name, topic_id, body.partition_count, factor, configs, defaults)
     command.internal = body.internal
+    if ORIGINAL_TIMESTAMP_TYPE in body.configs:
+        command.configs[ORIGINAL_TIMESTAMP_TYPE] = body.configs[ORIGINAL_TIMESTAMP_TYPE]
     creation, *moves = _creation(image, command)
     attachment = command_pb.MetadataCommand(attach_sources=body.attachment)
     return Decision(pb.ExecuteResponse(), (creation, attachment, *moves))

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Mapping
-from typing import Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from prometheus_client import CollectorRegistry
 
@@ -33,6 +33,9 @@ from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Files
+
+if TYPE_CHECKING:
+    from millstream_server.archive.store.interface import ObjectStore
 
 # Interval at which ``wait_until_voting`` checks.
 _POLL_S = 0.05
@@ -104,6 +107,7 @@ class MetadataApp:
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,
         dial: Dial = dial_plaintext,
+        restore_store: "ObjectStore | None" = None,
     ) -> None:
         """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
@@ -144,6 +148,10 @@ class MetadataApp:
         self._version_upgrade = VersionUpgrade(
             self.controller, replicated, config.metadata_version_check_interval_ms
         )
+        if config.restore.url:
+            from millstream_server.metadata.backup_import import BackupImport
+
+            self._import = BackupImport(self.controller, config, clock, restore_store)
         self._servicer = ControllerServicer(
             self.controller,
             self.liveness,

@@ -7,6 +7,16 @@ from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import ServiceError
 
 
+class RestoreConfig(Struct, frozen=True):
+    """The backup that an empty cluster imports: the settings restore.* and archive.*."""
+
+    url: str = ""
+    backup: str = ""
+    brokers: int = 0
+    endpoint: str = ""
+    region: str = ""
+
+
 class MetadataConfig(Struct, frozen=True):
     """Settings of a metadata node. They should be the same on all metadata nodes of a cluster."""
 
@@ -65,6 +75,7 @@ class MetadataConfig(Struct, frozen=True):
     metadata_version_check_interval_ms: int = 500
     # Values for what requests leave unset.
     defaults: ClusterDefaults = field(default_factory=ClusterDefaults)
+    restore: RestoreConfig = field(default_factory=RestoreConfig)
 
     def validate(self) -> None:
         """Raise a ValueError that names the invalid field."""

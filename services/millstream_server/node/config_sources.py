@@ -2,6 +2,7 @@
 overrides the defaults."""
 
 import difflib
+import os.path
 import tomllib
 from collections.abc import Mapping
 from typing import Any
@@ -20,6 +21,7 @@ from millstream_server.runtime.text.properties import parse_properties
 from millstream_server.runtime.text.text_files import decode_text
 
 ENVIRONMENT_PREFIX = "MILLSTREAM_"
+RESTORE_FILE = "restore.toml"
 # Read by the command line, not by nodes.
 _CLIENT_VARIABLES = frozenset(
     {
@@ -34,7 +36,7 @@ _CLIENT_VARIABLES = frozenset(
     }
 )
 # A value of these settings may be invalid because it contains credentials.
-_UNREPEATED_KEYS = ("archive.url", "archive.endpoint")
+_UNREPEATED_KEYS = ("archive.url", "archive.endpoint", "restore.from")
 _FIRST_ENTRY = "; nodes connect to each other through the first entry of listeners"
 # What replaces Kafka's settings for listeners.
 _KAFKA_ADVICE = {
@@ -74,12 +76,22 @@ def load_config(
     """Merge the sources and validate the result. The keys of ``flags`` are dotted names. Raises
     ConfigError."""
     values, origins, unread = merge_sources(file_path, environment, flags)
+    folder = str(values.get("data.dir", NodeConfig.model_fields["data_dir"].default))
+    for key, value in restore_settings(folder).items():
+        values.setdefault(key, value)
+        origins.setdefault(key, f"file {os.path.join(folder, RESTORE_FILE)}")
     try:
         return LoadedConfig(NodeConfig.model_validate(values), origins, unread)
     except ValidationError as error:
         raise ConfigError(_sentence(error, origins)) from None
     except ValueError as error:
         raise ConfigError(str(error)) from None
+
+
+def restore_settings(folder: str) -> dict[str, Any]:
+    """Return the settings that ``millstream restore`` left in a data folder. Raises ConfigError."""
+    path = os.path.join(folder, RESTORE_FILE)
+    return _read_file(path) if os.path.exists(path) else {}
 
 
 def merge_sources(

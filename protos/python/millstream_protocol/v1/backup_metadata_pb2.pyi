@@ -368,7 +368,6 @@ class RestoreSource(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     URL_FIELD_NUMBER: _builtins.int
     ROOT_FIELD_NUMBER: _builtins.int
-    FOLDER_FIELD_NUMBER: _builtins.int
     MANIFEST_FIELD_NUMBER: _builtins.int
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
@@ -386,8 +385,6 @@ class RestoreSource(_message.Message):
     """URL of the store."""
     root: _builtins.str
     """The prefix of the backup's keys."""
-    folder: _builtins.str
-    """The partition's folder in the backup."""
     start_offset: _builtins.int
     """The first offset to restore."""
     end_offset: _builtins.int
@@ -417,7 +414,6 @@ class RestoreSource(_message.Message):
         partition: _builtins.int = ...,
         url: _builtins.str = ...,
         root: _builtins.str = ...,
-        folder: _builtins.str = ...,
         manifest: Global___StoredObject | None = ...,
         start_offset: _builtins.int = ...,
         end_offset: _builtins.int = ...,
@@ -430,7 +426,7 @@ class RestoreSource(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "folder", b"folder", "manifest", b"manifest", "partition", b"partition", "point_sequence", b"point_sequence", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "time_ms", b"time_ms", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "manifest", b"manifest", "partition", b"partition", "point_sequence", b"point_sequence", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "time_ms", b"time_ms", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -445,6 +441,7 @@ class AttachSources(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
+    SHARED_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     leader_epoch: _builtins.int
@@ -453,16 +450,21 @@ class AttachSources(_message.Message):
     def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoreSource]:
         """A partition without a source starts empty."""
 
+    @_builtins.property
+    def shared(self) -> Global___RestoreSource:
+        """The fields that all sources have in common."""
+
     def __init__(
         self,
         *,
         topic_id: _builtins.bytes = ...,
         leader_epoch: _builtins.int = ...,
         sources: _abc.Iterable[Global___RestoreSource] | None = ...,
+        shared: Global___RestoreSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["shared", b"shared"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "sources", b"sources", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "shared", b"shared", "sources", b"sources", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

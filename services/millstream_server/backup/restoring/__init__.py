@@ -1,0 +1,1 @@
+"""Turns a backup point into the metadata of a restored cluster or topic."""

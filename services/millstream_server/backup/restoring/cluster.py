@@ -1,0 +1,149 @@
+"""Decides the metadata writes that turn an empty cluster into the cluster of a backup point."""
+
+from collections.abc import Iterator
+from copy import deepcopy
+from typing import TypeVar
+
+from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
+from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
+from millstream_metadata.security.records import snapshot_of
+from millstream_protocol.v1 import backup_metadata_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as controller_pb
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, ChangeSecurity
+from millstream_server.backup.restoring.topics import (
+    Restore,
+    creation_of,
+    exported_image,
+    extended_retention,
+    retention_changes,
+)
+
+_Change = TypeVar("_Change", ChangeCatalog, ChangeSecurity)
+# Far below the size limit of a Raft entry.
+_PIECE_BYTES = 256 * 1024
+_UNITS_MS = {LOG_RETENTION_MS: 1, OFFSETS_RETENTION_MINUTES: 60_000}
+
+
+class ClusterImport:
+    """The import of one point."""
+
+    def __init__(self, restore: Restore) -> None:
+        """Raises ServiceError if this release cannot read the point's metadata."""
+        self._restore = restore
+        self._age_ms = restore.time_ms - restore.point.cut_ms
+        self.original = exported_image(restore.point.metadata)
+        self._backups = {
+            bytes.fromhex(backup.topic_id): backup
+            for backup in restore.point.topics
+            if bytes.fromhex(backup.topic_id) in self.original.topics
+        }
+
+    @property
+    def was_secured(self) -> bool:
+        """True if the original had users, tokens or ACLs."""
+        security = self.original.security
+        return bool(security.credentials or security.tokens or security.acls)
+
+    def requests(self, image: Image) -> Iterator[controller_pb.ExecuteRequest]:
+        """Yield the writes in order. After a failure, all of them can be executed again."""
+        request, origin = controller_pb.ExecuteRequest, self._origin(image)
+        yield request(change_backups=pb.ChangeBackups(origin=origin))
+        for security in _pieces(snapshot_of(self.original.security)):
+            yield request(alter_security=controller_pb.AlterSecurity(change=security))
+        # Coordinators drop the offsets of unknown topics, so the internal topics come last.
+        for topic in sorted(self.original.topics.values(), key=lambda t: (t.internal, t.name)):
+            starts_empty = topic.internal and topic.name == TRANSACTIONS_TOPIC
+            backup = None if starts_empty else self._backups.get(topic.topic_id)
+            creation = creation_of(self._restore, topic, backup, self._changes(topic))
+            yield request(create_restored_topic=creation)
+        for number, catalog in enumerate(_pieces(self.original.catalog.snapshot()), 1):
+            catalog.revision = image.catalog.revision + number
+            yield request(alter_catalog=controller_pb.AlterCatalog(change=catalog))
+        origin.is_imported = True
+        yield request(change_backups=pb.ChangeBackups(origin=origin))
+
+    def warnings(self) -> Iterator[str]:
+        """Yield the ways in which the restored cluster differs from the original."""
+        if self._retention() != self.original.retention.remembered:
+            yield (
+                "the default retention is extended by the backup's age, so that restored data does "
+                "not expire at once; `millstream cluster confirm-retention` undoes that"
+            )
+        topics = self.original.topics.values()
+        if names := sorted(topic.name for topic in topics if self._changes(topic)):
+            yield (
+                f"retention.ms of {', '.join(names)} is extended by the backup's age; "
+                "`millstream topic alter-config` changes it"
+            )
+        for backup in self._backups.values():
+            if stale := sum(item.stale_since_ms is not None for item in backup.partitions):
+                yield f"the last backup missed {stale} of the partitions of {backup.name}"
+        if names := sorted(self.original.catalog.destinations):
+            yield (
+                f"backups omit the URLs of alert destinations; enter {', '.join(names)} again with "
+                "`millstream alert destination create`"
+            )
+
+    def _changes(self, topic: TopicState) -> dict[str, str]:
+        # The default retention is extended for the whole cluster instead.
+        return retention_changes(topic, {"retention.ms": "-1"}, self._age_ms)
+
+    def _retention(self) -> dict[str, int]:
+        limits = dict(self.original.retention.remembered)
+        for name in limits.keys() & _UNITS_MS.keys():
+            limits[name] = extended_retention(limits[name], self._age_ms // _UNITS_MS[name])
+        return limits
+
+    def _origin(self, image: Image) -> pb.RestoreOrigin:
+        url, root, point, time_ms = self._restore
+        return pb.RestoreOrigin(
+            url=url,
+            root=root,
+            cluster_id=point.cluster_id,
+            cut_ms=point.cut_ms,
+            sequence=point.sequence,
+            time_ms=time_ms,
+            next_producer_id=self.original.next_producer_id,
+            retention=self._retention(),
+            erasures=self._erasures(image),
+            ends=[
+                pb.RestoredEnds(topic_id=topic_id, end_offsets=self._end_offsets(topic))
+                for topic_id, topic in self.original.topics.items()
+            ],
+        )
+
+    def _end_offsets(self, topic: TopicState) -> list[int]:
+        backup = self._backups.get(topic.topic_id)
+        ends = {item.partition: item.end_offset for item in backup.partitions} if backup else {}
+        return [ends.get(number, 0) for number in range(len(topic.partitions))]
+
+    def _erasures(self, image: Image) -> Iterator[pb.Erasure]:
+        """Yield the erasures, of which those that a manifest lacks begin again."""
+        log = self.original.topic(ERASURES_TOPIC)
+        for erasure in map(deepcopy, self.original.backups.erasures.values()):
+            if log is None or erasure.log_end_offset > self._end_offsets(log)[0]:
+                return  # It began after the cut.
+            is_applied = all(
+                partition.erasure >= erasure.number
+                for topic_id in self._backups.keys() & set(erasure.topic_ids)
+                for partition in self._backups[topic_id].partitions
+            )
+            erasure.pass_number, erasure.found = 1, False
+            del erasure.reported_node_ids[:]
+            erasure.are_replicas_clean = is_applied
+            erasure.is_backup_clean = is_applied or not image.archive.archive_id
+            yield erasure
+
+
+def _pieces(change: _Change) -> Iterator[_Change]:
+    """Split the items of a change into changes that each fit into a Raft entry."""
+    piece, size_bytes = type(change)(), 0
+    for field, items in change.ListFields():
+        for item in items if field.message_type else ():
+            getattr(piece, field.name).append(item)
+            size_bytes += item.ByteSize()
+            if size_bytes >= _PIECE_BYTES:
+                yield piece
+                piece, size_bytes = type(change)(), 0
+    if size_bytes:
+        yield piece

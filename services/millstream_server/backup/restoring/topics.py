@@ -1,0 +1,100 @@
+"""Decides how a topic of a backup is recreated."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec.structs import asdict
+
+from millstream_metadata.image import Image, TopicState
+from millstream_metadata.image_codec import CorruptImageError, decode_image
+from millstream_metadata.metadata_version import NewerMetadataError
+from millstream_metadata.topics import topic_config
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import backup_metadata_pb2 as pb
+from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
+from millstream_server.backup.format.point import Point, TopicBackup
+
+# The original may have held elections after the cut. Kafka clients ignore metadata with a lower
+# epoch than they have seen, and detect truncation only after a higher one.
+LEADER_EPOCH_STEP = 100_000
+# Retention is extended if the age of a backup exceeds this part of it.
+_RETENTION_PARTS = 10
+_RETENTION_MAX = (1 << 63) - 1
+
+
+class Restore(NamedTuple):
+    """A point, its location, and the time at which its restore began."""
+
+    url: str
+    root: str
+    point: Point
+    time_ms: int
+
+
+def exported_image(data: bytes) -> Image:
+    """Decode the metadata in a point. Raises ServiceError."""
+    try:
+        return decode_image(data)
+    except (CorruptImageError, NewerMetadataError) as error:
+        raise ServiceError(Reason.UNSUPPORTED, f"cannot read the backup: {error}") from None
+
+
+def extended_retention(limit: int, age: int) -> int:
+    """Return a retention that lets the records of an old backup live as long after the restore as
+    they would have lived after the cut. Both arguments have the same unit."""
+    return min(limit + age, _RETENTION_MAX) if 0 <= limit < age * _RETENTION_PARTS else limit
+
+
+def retention_changes(
+    topic: TopicState, defaults: Mapping[str, str], age_ms: int
+) -> dict[str, str]:
+    """Return the settings that keep retention from deleting a topic's restored records."""
+    limit_ms = topic_config.settings(topic.configs, defaults).retention_limits[0]
+    if topic.internal or limit_ms is None:
+        return {}
+    extended_ms = extended_retention(limit_ms, age_ms)
+    return {} if extended_ms == limit_ms else {"retention.ms": str(extended_ms)}
+
+
+def creation_of(
+    restore: Restore,
+    topic: TopicState,
+    backup: TopicBackup | None,
+    changes: Mapping[str, str],
+    *,
+    includes_trimmed: bool = False,
+) -> CreateRestoredTopic:
+    """Return the request that recreates a topic with its name and id, and with changed settings."""
+    partitions = backup.partitions if backup else ()
+    epochs = [partition.leader_epoch for partition in topic.partitions]
+    epochs += [partition.last_epoch for partition in partitions]
+    attachment = pb.AttachSources(
+        topic_id=topic.topic_id,
+        leader_epoch=max(epochs) + LEADER_EPOCH_STEP,
+        shared=pb.RestoreSource(
+            url=restore.url,
+            root=restore.root,
+            source_topic_id=topic.topic_id,
+            time_ms=restore.time_ms,
+            point_sequence=restore.point.sequence,
+        ),
+    )
+    for partition in partitions:
+        if partition.end_offset:
+            attachment.sources.add(
+                partition=partition.partition,
+                manifest=pb.StoredObject(**asdict(partition.manifest)),
+                start_offset=(
+                    partition.start_offset if includes_trimmed else partition.log_start_offset
+                ),
+                end_offset=partition.end_offset,
+                size_bytes=partition.size_bytes,
+            )
+    return CreateRestoredTopic(
+        name=topic.name,
+        internal=topic.internal,
+        configs=topic_config.altered(topic.configs, changes, (), {}),
+        partition_count=len(topic.partitions),
+        replication_factor=len(topic.partitions[0].target),
+        attachment=attachment,
+    )

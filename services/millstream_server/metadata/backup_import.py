@@ -1,0 +1,118 @@
+"""Imports the backup that ``restore.from`` names, while this node is the active controller."""
+
+import asyncio
+
+import structlog
+
+from millstream_metadata.metadata_version import BACKUP_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.archive.store.opening import open_store
+from millstream_server.backup import points
+from millstream_server.backup.restoring.cluster import ClusterImport
+from millstream_server.backup.restoring.topics import Restore
+from millstream_server.metadata.config import MetadataConfig
+from millstream_server.metadata.controller import Controller
+from millstream_server.runtime.system.interfaces import Clock
+
+_log = structlog.get_logger()
+_POLL_S = 0.05
+_RETRY_S = 2.0
+_POLLS_PER_WARNING = 200
+
+
+class BackupImport:
+    """Retries until the cluster has the backup's metadata. The next controller continues an
+    unfinished import with the same point."""
+
+    def __init__(
+        self,
+        controller: Controller,
+        config: MetadataConfig,
+        clock: Clock,
+        store: ObjectStore | None = None,
+    ) -> None:
+        """``store`` replaces the store that the configuration names."""
+        self._controller = controller
+        self._config = config
+        self._clock = clock
+        self._store = store
+        self._task: asyncio.Task[None] | None = None
+        controller.on_activity(self._activity_changed)
+
+    def _activity_changed(self, active: bool) -> None:
+        if self._task is not None:
+            self._task.cancel()
+        self._task = asyncio.get_running_loop().create_task(self._run()) if active else None
+
+    async def _run(self) -> None:
+        controller, plan = self._controller, None
+        while controller.image.awaits_import:
+            try:
+                await self._wait_for_cluster()
+                plan = plan or await self._load()
+                for request in plan.requests(controller.image):
+                    await controller.execute(request)
+            except (StoreError, ServiceError, points.NoSingleBackupError) as error:
+                _log.error(
+                    "importing the backup failed, retrying",
+                    reason=str(error).replace("--backup", "restore.backup"),
+                    **({"action": error.action} if isinstance(error, StoreError) else {}),
+                )
+                await asyncio.sleep(_RETRY_S)
+        if plan is not None:
+            _log.info("backup imported", topic_count=len(plan.original.topics))
+            for warning in plan.warnings():
+                _log.warning("the restored cluster differs from the original", reason=warning)
+        elif controller.image.backups.origin is None:
+            _log.warning("restore.from is ignored, because the cluster is not empty")
+
+    async def _wait_for_cluster(self) -> None:
+        polls = 0
+        while obstacle := self._obstacle():
+            polls += 1
+            if not polls % _POLLS_PER_WARNING:
+                _log.warning("the restore is waiting", reason=obstacle)
+            await asyncio.sleep(_POLL_S)
+
+    def _obstacle(self) -> str:
+        image, config = self._controller.image, self._config
+        needed = config.restore.brokers or config.defaults.replication_factor or len(config.voters)
+        if (running := sum(node.may_lead for node in image.nodes.values())) < needed:
+            return f"{running} of {needed} brokers are running: start more, or set restore.brokers"
+        if image.metadata_version < BACKUP_VERSION:
+            limits = "; ".join(map(str, self._controller.version_limits()))
+            return f"it needs metadata version {BACKUP_VERSION}: {limits}"
+        # Replicas must know from the start whether their topic is tiered.
+        if config.defaults.has_archive and not image.archive.archive_id:
+            return "no broker has been able to use archive.url yet"
+        return ""
+
+    async def _load(self) -> ClusterImport:
+        config = self._config.restore
+        store = self._store or open_store(
+            config.url, endpoint=config.endpoint, region=config.region
+        )
+        try:
+            return ClusterImport(await self._find(store))
+        finally:
+            if store is not self._store:
+                await store.close()
+
+    async def _find(self, store: ObjectStore) -> Restore:
+        config, origin = self._config.restore, self._controller.image.backups.origin
+        if origin is None:
+            root, point = await points.find_backup(store, config.backup)
+            return Restore(config.url, root, point, self._clock.wall_ms())
+        for name in await points.published_names(store, origin.root):
+            if (stem := Stem.parse(name)) and stem.sequence == origin.sequence:
+                point = await points.read_published(store, origin.root, name)
+                if point.cut_ms == origin.cut_ms:
+                    return Restore(config.url, origin.root, point, origin.time_ms)
+        raise ServiceError(
+            Reason.UNKNOWN_RESOURCE,
+            f"{config.url} no longer has the point with which this restore began: "
+            "restore again into empty data folders",
+        )
