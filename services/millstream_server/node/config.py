@@ -524,6 +524,23 @@ class NodeConfig(BaseModel):
         "it unused. It must be longer than your longest SQL query.",
         ge=1,
     )
+    restore_from: str = _key(
+        "restore.from",
+        "",
+        "The URL of a backup or an archive from which an empty cluster restores itself. Set it on "
+        "every node. It is read with the archive's credentials, endpoint and region. A cluster "
+        "that is not empty ignores it.",
+    )
+    restore_backup: str = _key(
+        "restore.backup", "", "The backup to restore, if restore.from has several."
+    )
+    restore_brokers: int = _key(
+        "restore.brokers",
+        0,
+        "The number of brokers that a restore waits for before it assigns the partitions. 0: "
+        "default.replication.factor, or else the number of voters.",
+        ge=0,
+    )
     backup_interval_ms: int = _key(
         "backup.interval.ms",
         _BROKER_DEFAULTS.archive.backup_interval_ms,
@@ -838,7 +855,7 @@ class NodeConfig(BaseModel):
     def _check_origins(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(checked_origin, value))
 
-    @field_validator("archive_url", "archive_endpoint", "archive_region")
+    @field_validator("archive_url", "archive_endpoint", "archive_region", "restore_from")
     @classmethod
     def _check_archive_location(cls, value: str, info: ValidationInfo) -> str:
         if value:
@@ -846,6 +863,7 @@ class NodeConfig(BaseModel):
 
             checks = {
                 "archive_url": location.parse_url,
+                "restore_from": location.parse_url,
                 "archive_endpoint": location.check_endpoint,
                 "archive_region": location.check_region,
             }
@@ -880,7 +898,8 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 "set controller.quorum.voters: nodes without the role metadata need it"
             )
-        if self.archive_endpoint and self.archive_url.startswith(("file:", "gs:")):
+        is_for_archive = self.archive_endpoint and not self.restore_from.startswith(("s3:", "az:"))
+        if is_for_archive and self.archive_url.startswith(("file:", "gs:")):
             raise ValueError("archive.endpoint applies only to an archive.url with s3:// or az://")
         if self.message_max_bytes > self.request_max_bytes:
             raise ValueError("message.max.bytes must not exceed request.max.bytes")

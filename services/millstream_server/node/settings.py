@@ -14,7 +14,7 @@ from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.logs.ingestion.templates import patterns_of
-from millstream_server.metadata.config import MetadataConfig
+from millstream_server.metadata.config import MetadataConfig, RestoreConfig
 from millstream_server.node.config import NodeConfig, origin_of
 from millstream_server.node.listeners import Listener
 from millstream_server.runtime.network.tls import TlsFiles
@@ -133,6 +133,13 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
         auto_leader_rebalance=config.auto_leader_rebalance_enable,
         leader_imbalance_check_interval_ms=config.leader_imbalance_check_interval_seconds * 1000,
         metadata_version_max=config.metadata_version_max,
+        restore=RestoreConfig(
+            url=config.restore_from,
+            backup=config.restore_backup,
+            brokers=config.restore_brokers,
+            endpoint=config.archive_endpoint,
+            region=config.archive_region,
+        ),
         defaults=ClusterDefaults(
             partition_count=config.num_partitions,
             replication_factor=config.default_replication_factor,
@@ -141,6 +148,7 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
             auto_create_topics=config.auto_create_topics_enable,
             auto_create_log_topics=config.auto_create_log_topics_enable,
             topic_configs=topic_configs(config),
+            restores=bool(config.restore_from),
             has_archive=bool(config.archive_url),
             is_log_topic=log_topics(config).includes,
         ),
