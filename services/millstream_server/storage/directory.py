@@ -147,7 +147,7 @@ class LogDirectory:
             self.filled,
             self.retention_due,
             config.recovery_point_bytes,
-            self._require_format,
+            self.require_format,
             random,
         )
         # Guards format upgrades. In page-cache mode the event loop writes too.
@@ -209,7 +209,7 @@ class LogDirectory:
         self.directory_id = bytes.fromhex(identity.directory_id)
         return is_new
 
-    def _require_format(self, version: int) -> None:
+    def require_format(self, version: int) -> None:
         """Durably raise the directory's format version, so that older versions of Millstream no
         longer open it. Raises StorageError."""
         with self._format_lock:
@@ -307,6 +307,16 @@ class LogDirectory:
         """The error that took the whole directory offline, or None. Any thread may read this."""
         return self.health.failure
 
+    @property
+    def files(self) -> OpenFiles:
+        """The file system, with the directory's limit on open files."""
+        return self._files
+
+    def drop_caches(self) -> None:
+        """Drop the batches that are kept in memory. Call this on the event loop."""
+        self._parts.recent.clear()
+        self.filled.clear()
+
     def disk_usage(self) -> tuple[int, int]:
         """Return the total and the free bytes of the disk. Raises OSError."""
         return self._files.disk_usage(self.path)
@@ -320,6 +330,10 @@ class LogDirectory:
         return [log.key for log in self.all_logs() if isinstance(log.failure, LogDamagedError)]
 
     # -- logs ------------------------------------------------------------------------------------
+    def is_new(self, key: LogKey) -> bool:
+        """Return True if a partition has no log here, and no checkpoint shows that it lost one."""
+        return key not in self.logs and self._offsets.get(key.folder_name) is None
+
     def create_log(self, topic_id: bytes, partition: int, config: LogConfig) -> Log:
         """Create the log of a partition. If the log exists, replace its settings and return it.
         This blocks. Call it on the thread that reads ``logs``: on the event loop, or before the
@@ -423,7 +437,7 @@ class LogDirectory:
         name = old.key.folder_name
         known, history, archived_end = self._offsets.get(name), self._epochs.get(name), 0
         if archived and history and history.epoch_of(archived.end_offset - 1) == archived.epoch:
-            self._require_format(TIERED_FORMAT)
+            self.require_format(TIERED_FORMAT)
             archived_end = archived.end_offset
         try:
             # Without a marker, the next start would accept a half-truncated log as intact.

@@ -24,7 +24,7 @@ last snapshot at or below the log start offset is also kept, because its batches
 """
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import starmap
 
 from msgspec.structs import astuple, replace
@@ -177,6 +177,13 @@ class ProducerSnapshots:
         for offset in list(self._offsets()):
             snapshot = self._read(offset)
             if snapshot is not None and snapshot.forget_markers(end_offset, offset):
+                write_checkpoint(self._files, self._path(offset), encode_snapshot(snapshot))
+
+    def add_aborted(self, entries: Sequence[AbortedTransaction]) -> None:
+        """Add the transactions of older records that are about to join the log. Raises OSError."""
+        for offset in list(self._offsets()):
+            if (snapshot := self._read(offset)) is not None:
+                snapshot.aborted = snapshot.aborted.including(entries).part(end_offset=offset)
                 write_checkpoint(self._files, self._path(offset), encode_snapshot(snapshot))
 
     def _read(self, offset: int) -> Snapshot | None:

@@ -230,7 +230,7 @@ class LogFiles:
 
     def save_start_offset(self, offset: int) -> None:
         """Raise the log start offset durably. Raises DiskFullError and DirectoryOfflineError."""
-        self._save_starts(offset, self.evicted_end)
+        self.save_starts(offset, self.evicted_end)
         # Publish the offset only once it is durable, because followers replicate and persist it.
         self.start_offset = offset
 
@@ -242,11 +242,12 @@ class LogFiles:
             write_evicted(self.directory.files, self.path, part)
         except OSError as error:
             raise self.error_for("writing the eviction checkpoint", error) from error
-        self._save_starts(part.start_offset, part.end_offset)
+        self.save_starts(part.start_offset, part.end_offset)
         self.evicted_newest_ms = part.newest_ms  # It must cover every offset that readers see next.
         self.evicted_end, self.start_offset = part.end_offset, part.start_offset
 
-    def _save_starts(self, start_offset: int, evicted_end: int) -> None:
+    def save_starts(self, start_offset: int, evicted_end: int) -> None:
+        """Save both start offsets without publishing them. Raises StorageError."""
         # Make the files durable first. After a crash, a log with a start offset but without a
         # segment file would look complete.
         try:

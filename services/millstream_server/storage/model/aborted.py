@@ -66,6 +66,13 @@ class AbortedIndex:
         """Return True if the marker of any entry is below an offset."""
         return bool(self._markers) and self._markers[0] < offset
 
+    def including(self, entries: Iterable[AbortedTransaction]) -> "AbortedIndex":
+        """Return a copy with further entries. For the same marker, the earlier start counts."""
+        by_marker = {
+            entry.marker_offset: entry for entry in sorted((*self, *entries), reverse=True)
+        }
+        return AbortedIndex(by_marker[offset] for offset in sorted(by_marker))
+
     def part(self, start_offset: int = 0, end_offset: int | None = None) -> "AbortedIndex":
         """Return a copy with the entries whose marker is in a range of offsets."""
         markers = self._markers

@@ -1,0 +1,1 @@
+"""Builds a log from a backup: first its newest records, and then the older ones."""

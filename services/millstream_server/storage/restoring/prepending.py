@@ -1,0 +1,88 @@
+"""Adds a segment before the first one of a log, which is the reverse of an eviction.
+
+The offset checkpoint commits the change. Until then, recovery removes the new files, because they
+are below the local log start offset.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from typing import NamedTuple
+
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.model.aborted import AbortedTransaction
+from millstream_server.storage.model.errors import LogChangedError, StorageError
+from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.scan import walk_headers
+from millstream_server.storage.segment.sealed_segment import SealedSegment
+from millstream_server.storage.segment.segment import Segment
+
+
+class OlderSegment(NamedTuple):
+    """A segment whose files are durable under temporary names."""
+
+    segment: Segment
+    # Pairs of temporary and final path. The segment file or the outline is last.
+    renames: Sequence[tuple[str, str]]
+
+
+def load_segment(log: LogFiles, name: SegmentName, paths: Sequence[str]) -> OlderSegment:
+    """Sync and index a segment file, or an outline with its Parquet file and search index. The
+    search index may be missing. Raises CorruptSegmentError and OSError."""
+    files = log.directory.files
+    segment, others = Segment(files, log.path, name), []
+    if name.is_sealed:
+        segment = SealedSegment(files, log.path, name, name)
+        others.append((paths[1], segment.parquet_path))
+        if files.exists(paths[2]):
+            others.append((paths[2], segment.search_index_path))
+    renames = [*others, (paths[0], segment.store.path)]
+    for path, _ in renames:
+        with closing(files.open(path)) as file:
+            file.sync()
+    segment.offset_index.clear()
+    segment.time_index.clear()
+    with closing(files.open(paths[0], read_only=True)) as file:
+        for placed in walk_headers(file, 0, file.size()):
+            segment.note_placed(placed, log.config.index_interval_bytes)
+    segment.store.size = segment.store.synced_size = segment.size
+    return OlderSegment(segment, renames)
+
+
+def prepend(log: LogFiles, older: OlderSegment, aborted: Sequence[AbortedTransaction]) -> None:
+    """Durably add a segment and the aborted transactions that overlap it, on the writer thread.
+    Raises LogChangedError unless it ends at the local log start offset, and StorageError."""
+    segment = older.segment
+    log.check()
+    if not log.has_evicted or segment.tail.next_offset != log.evicted_end:
+        raise LogChangedError("the start of the log changed while its history was being copied")
+    try:
+        _store(log, older, aborted)
+        log.save_starts(log.start_offset, segment.base_offset)
+    except StorageError:
+        if log.failure is None:  # Otherwise the checkpoint may be durable.
+            with suppress(OSError):
+                segment.remove()
+        raise
+    segment.finish()
+    with log.lock:  # Readers take no lock, so the local log start offset changes last.
+        if aborted:
+            log.aborted = log.aborted.including(aborted)
+        log.segments.all = (segment, *log.segments.all)
+        log.evicted_end = segment.base_offset if segment.base_offset > log.start_offset else 0
+    log.directory.retention_due.add(log.key)
+
+
+def _store(log: LogFiles, older: OlderSegment, aborted: Sequence[AbortedTransaction]) -> None:
+    files = log.directory.files
+    try:
+        if not all(files.exists(path) for path, _ in older.renames):
+            raise LogChangedError("an erasure has removed the temporary files")
+        if aborted:
+            log.snapshots.add_aborted(aborted)
+        for temporary_path, path in older.renames:
+            files.rename(temporary_path, path)
+        files.sync_directory(log.path)
+        if isinstance(older.segment, SealedSegment):
+            older.segment.measure()
+    except OSError as error:
+        raise log.error_for("adding a restored segment", error) from error
