@@ -359,3 +359,28 @@ tests:
       - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveStopped"}', value: 1}]}
       - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamArchiveObjectLost"}', value: 1}]}
       - {eval_time: 15m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamBackupOverdue, but not for an old backup that is not continuous
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_backup_age_seconds{cluster="a",instance="one"}', values: "86400+60x20"}
+      - {series: 'millstream_backup_overdue{cluster="a",instance="one"}', values: "0x7 1x5 0x6"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: []}
+      - {eval_time: 12m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamBackupOverdue"}', value: 1}]}
+      - {eval_time: 16m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamRestoreFailing and MillstreamErasurePending
+    interval: 5m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_restore_failing_replicas{cluster="a",instance="one"}', values: "2x2 0x15"}
+      - {series: 'millstream_erasures_pending{cluster="a",instance="one"}', values: "1x13 0x3"}
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamRestoreFailing"}', value: 1}]}
+      - {eval_time: 55m, expr: *firing, exp_samples: []}
+      - {eval_time: 65m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamErasurePending"}', value: 1}]}
+      - {eval_time: 75m, expr: *firing, exp_samples: []}

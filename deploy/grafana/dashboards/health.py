@@ -19,12 +19,14 @@ def verdict() -> Panel:
         ("Disk rejects writes", style.BAD, f"{metric('refusing_disks')} > 0"),
         ("No coordinator", style.BAD, no_coordinator),
         ("Archived records lost", style.BAD, f"{metric('archive_unreadable_partitions')} > 0"),
+        ("Restore failing", style.BAD, f"{metric('restore_failing_replicas')} > 0"),
         ("Node down", style.WARNING, f"{nodes.state()} == {nodes.DOWN}"),
         ("Under-replicated", style.WARNING, f"{metric('under_replicated_partitions')} > 0"),
         ("Groups loading", style.WARNING, f"{loading} > 0"),
         ("Archive unusable", style.WARNING, f"{metric('archive_unusable')} > 0"),
         ("Uploads stopped", style.WARNING, f"{metric('archive_stopped_partitions')} > 0"),
         ("Uploads behind", style.WARNING, f"{metric('archive_behind_partitions')} > 0"),
+        ("Backup overdue", style.WARNING, f"{metric('backup_overdue')} > 0"),
         ("Node not scraped", style.WARNING, f"{nodes.state()} == {nodes.NOT_SCRAPED}"),
     )
     states = {0: ("Healthy", style.GOOD)}

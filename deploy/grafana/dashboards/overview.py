@@ -5,6 +5,7 @@ from grafana_foundation_sdk.models import dashboard as model
 from dashboards import (
     alerts,
     archive,
+    backups,
     groups,
     health,
     layout,
@@ -291,6 +292,8 @@ def build() -> model.Dashboard:
             "Archive",
             Line(archive.tier_graphs()),
             Line(archive.request_graphs()),
+            "Backups",
+            Line(backups.graphs()),
             "Nodes",
             Line([nodes.history()], height=9),
             Line(_load()),

@@ -129,6 +129,27 @@ groups:
         annotations:
           summary: "Objects of the archive are missing or corrupt: consumers and searches that need them fail."
           action: "Restore the object that `millstream cluster health` names, and check the bucket's lifecycle rules."
+      - alert: MillstreamBackupOverdue
+        expr: min by (cluster, millstream_cluster) (millstream_backup_age_seconds) and max by (cluster, millstream_cluster) (millstream_backup_overdue) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup is overdue: the records of the last {{ $value | humanizeDuration }} are at risk."
+          action: "Run `millstream backup status` for the cause."
+      - alert: MillstreamRestoreFailing
+        expr: sum by (cluster, millstream_cluster) (millstream_restore_failing_replicas) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas cannot read the backup from which they are being restored."
+          action: "Run `millstream cluster health` for the cause, and keep the backup until the restore is complete."
+      - alert: MillstreamErasurePending
+        expr: max by (cluster, millstream_cluster) (millstream_erasures_pending) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "An erasure has been pending for an hour, so some copies of the erased records may still exist."
+          action: "Run `millstream erase status` for the unfinished replicas."
       - alert: MillstreamPossibleLoss
         expr: sum by (cluster, millstream_cluster) (increase(millstream_possible_losses_total[1h])) > 0
         labels: {severity: critical}
