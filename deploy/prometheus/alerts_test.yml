@@ -377,7 +377,7 @@ tests:
     input_series:
       - *scraped
       - *controller
-      - {series: 'millstream_restore_failing_replicas{cluster="a",instance="one"}', values: "2x2 0x15"}
+      - {series: 'millstream_restore_failing_partitions{cluster="a",instance="one"}', values: "2x2 0x15"}
       - {series: 'millstream_erasures_pending{cluster="a",instance="one"}', values: "1x13 0x3"}
     promql_expr_test:
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamRestoreFailing"}', value: 1}]}

@@ -84,6 +84,7 @@ CASES = {
     "AbortHangingTransaction": ({"topic": "a"}, [*ALTER_CLUSTER, ("DESCRIBE", A)]),
     "DescribeHealth": ({}, SEE_CLUSTER),
     "DescribeTopicUsage": ({"topics": ["a"]}, [("DESCRIBE", A)]),
+    "DescribeBackups": ({}, SEE_CLUSTER),
     "DescribeBrokerUsage": ({}, SEE_CLUSTER),
     "PreviewRetention": ({"topic": "a"}, [("DESCRIBE_CONFIGS", A)]),
     "ConfirmRetention": ({}, [("ALTER_CONFIGS", "cluster")]),

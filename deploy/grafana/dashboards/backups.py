@@ -14,11 +14,11 @@ def graphs() -> list[Panel]:
         ).no_value("No backup"),
         graph(
             "Restores",
-            "Partitions whose history is still being copied from a backup, and replicas that "
+            "Partitions whose history is still being copied from a backup, and those that "
             "cannot read it.",
             {
                 "in progress": f"max({metric('restore_pending_partitions')})",
-                "failing": f"sum({metric('restore_failing_replicas')})",
+                "failing": f"max({metric('restore_failing_partitions')})",
             },
             "short",
         ),

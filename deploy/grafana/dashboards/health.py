@@ -19,7 +19,7 @@ def verdict() -> Panel:
         ("Disk rejects writes", style.BAD, f"{metric('refusing_disks')} > 0"),
         ("No coordinator", style.BAD, no_coordinator),
         ("Archived records lost", style.BAD, f"{metric('archive_unreadable_partitions')} > 0"),
-        ("Restore failing", style.BAD, f"{metric('restore_failing_replicas')} > 0"),
+        ("Restore failing", style.BAD, f"{metric('restore_failing_partitions')} > 0"),
         ("Node down", style.WARNING, f"{nodes.state()} == {nodes.DOWN}"),
         ("Under-replicated", style.WARNING, f"{metric('under_replicated_partitions')} > 0"),
         ("Groups loading", style.WARNING, f"{loading} > 0"),

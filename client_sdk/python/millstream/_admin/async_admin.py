@@ -25,6 +25,7 @@ from millstream._admin.alerts.types import (
     SavedSearch,
 )
 from millstream._admin.monitoring_types import (
+    BackupStatus,
     BrokerUsage,
     ClusterHealth,
     LagReport,
@@ -326,6 +327,10 @@ class AsyncAdmin:
     async def describe_broker_usage(self) -> list[BrokerUsage]:
         """Return the disk and the recent traffic of every broker, sorted by id."""
         return await _monitoring.describe_broker_usage(self._operation())
+
+    async def describe_backups(self) -> BackupStatus:
+        """Return the cluster's backups, and how much the loss of all disks would lose."""
+        return await _monitoring.describe_backups(self._operation())
 
     async def describe_lag(
         self, group_ids: Iterable[str] = (), *, topic: str = "", include_partitions: bool = False

@@ -6,6 +6,8 @@ from typing import Any
 from millstream._admin.groups import STATE_NAMES
 from millstream._admin.monitoring_types import (
     ArchiveUsage,
+    BackupStatus,
+    BackupSummary,
     BrokerUsage,
     ClusterHealth,
     GroupLag,
@@ -14,6 +16,7 @@ from millstream._admin.monitoring_types import (
     PartitionLag,
     PartitionUsage,
     ReplicaUsage,
+    RestorableTopic,
     TopicUsage,
     TopicUsageReport,
     Traffic,
@@ -58,6 +61,32 @@ async def describe_health(operation: Operation) -> ClusterHealth:
         _optional(response, "coordinator_count"),
         _optional(response, "leaderless_partition_count"),
         _optional(response, "under_replicated_partition_count"),
+        _optional(response, "backup_age_ms"),
+    )
+
+
+async def describe_backups(operation: Operation) -> BackupStatus:
+    """Return the state of the backups."""
+    response = await operation.call(methods.DESCRIBE_BACKUPS, pb.DescribeBackupsRequest())
+    return BackupStatus(
+        _optional(response, "at_risk_ms"),
+        tuple(
+            BackupSummary(
+                backup.url,
+                backup.is_continuous,
+                backup.time_ms,
+                _optional(backup, "size_bytes"),
+                backup.has_erased_records,
+            )
+            for backup in response.backups
+        ),
+        response.interval_ms,
+        response.is_overdue,
+        response.problem,
+        tuple(
+            RestorableTopic(topic.name, topic.size_bytes, topic.expiry_ms)
+            for topic in response.deleted_topics
+        ),
     )
 
 

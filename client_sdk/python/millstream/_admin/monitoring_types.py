@@ -31,6 +31,41 @@ class ClusterHealth:
     coordinator_count: int | None = None
     leaderless_partition_count: int | None = None
     under_replicated_partition_count: int | None = None
+    #: The age of the newest complete backup, if there is one.
+    backup_age_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSummary:
+    """The newest backup at one URL. Only the continuous backup has a known size."""
+
+    url: str
+    is_continuous: bool
+    time_ms: int
+    size_bytes: int | None
+    has_erased_records: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RestorableTopic:
+    """A deleted topic that the continuous backup keeps until ``expiry_ms``."""
+
+    name: str
+    size_bytes: int
+    expiry_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class BackupStatus:
+    """The backups of a cluster. ``at_risk_ms`` is the age of the newest complete one, or None. The
+    fields after ``backups`` describe the continuous backup, whose interval is 0 if it is off."""
+
+    at_risk_ms: int | None
+    backups: tuple[BackupSummary, ...]
+    interval_ms: int
+    is_overdue: bool
+    problem: str
+    deleted_topics: tuple[RestorableTopic, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -87,6 +87,7 @@ class Admin:
     describe_health = blocking(AsyncAdmin.describe_health)
     describe_topic_usage = blocking(AsyncAdmin.describe_topic_usage)
     describe_broker_usage = blocking(AsyncAdmin.describe_broker_usage)
+    describe_backups = blocking(AsyncAdmin.describe_backups)
     describe_lag = blocking(AsyncAdmin.describe_lag)
 
     list_groups = blocking(AsyncAdmin.list_groups)

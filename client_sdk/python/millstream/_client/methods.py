@@ -245,6 +245,11 @@ DESCRIBE_TOPIC_USAGE = Method(
     monitoring.DescribeTopicUsageRequest,
     monitoring.DescribeTopicUsageResponse,
 )
+DESCRIBE_BACKUPS = Method(
+    _monitoring("DescribeBackups"),
+    monitoring.DescribeBackupsRequest,
+    monitoring.DescribeBackupsResponse,
+)
 DESCRIBE_BROKER_USAGE = Method(
     _monitoring("DescribeBrokerUsage"),
     monitoring.DescribeBrokerUsageRequest,

@@ -110,6 +110,7 @@ class DescribeHealthResponse(_message.Message):
     COORDINATOR_COUNT_FIELD_NUMBER: _builtins.int
     LEADERLESS_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     UNDER_REPLICATED_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    BACKUP_AGE_MS_FIELD_NUMBER: _builtins.int
     status: Global___HealthStatus.ValueType
     """The highest status of the findings."""
     topic_count: _builtins.int
@@ -124,6 +125,8 @@ class DescribeHealthResponse(_message.Message):
     """Number of partitions without a leader."""
     under_replicated_partition_count: _builtins.int
     """Number of partitions with a replica that is not in the ISR."""
+    backup_age_ms: _builtins.int
+    """Age of the newest complete backup, in milliseconds. Unset: there is none."""
     @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealthFinding]:
         """The problems. Problems of nodes come first, because they usually cause the problems of partitions."""
@@ -139,11 +142,14 @@ class DescribeHealthResponse(_message.Message):
         coordinator_count: _builtins.int | None = ...,
         leaderless_partition_count: _builtins.int | None = ...,
         under_replicated_partition_count: _builtins.int | None = ...,
+        backup_age_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "leaderless_partition_count", b"leaderless_partition_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_age_ms", b"_backup_age_ms", "_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "backup_age_ms", b"backup_age_ms", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "leaderless_partition_count", b"leaderless_partition_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "findings", b"findings", "leaderless_partition_count", b"leaderless_partition_count", "partition_count", b"partition_count", "status", b"status", "topic_count", b"topic_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_age_ms", b"_backup_age_ms", "_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "backup_age_ms", b"backup_age_ms", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "findings", b"findings", "leaderless_partition_count", b"leaderless_partition_count", "partition_count", b"partition_count", "status", b"status", "topic_count", b"topic_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__backup_age_ms: _TypeAlias = _typing.Literal["backup_age_ms"]  # noqa: Y015
+    _WhichOneofArgType__backup_age_ms: _TypeAlias = _typing.Literal["_backup_age_ms", b"_backup_age_ms"]  # noqa: Y015
     _WhichOneofReturnType__broker_count: _TypeAlias = _typing.Literal["broker_count"]  # noqa: Y015
     _WhichOneofArgType__broker_count: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count"]  # noqa: Y015
     _WhichOneofReturnType__coordinator_count: _TypeAlias = _typing.Literal["coordinator_count"]  # noqa: Y015
@@ -152,6 +158,8 @@ class DescribeHealthResponse(_message.Message):
     _WhichOneofArgType__leaderless_partition_count: _TypeAlias = _typing.Literal["_leaderless_partition_count", b"_leaderless_partition_count"]  # noqa: Y015
     _WhichOneofReturnType__under_replicated_partition_count: _TypeAlias = _typing.Literal["under_replicated_partition_count"]  # noqa: Y015
     _WhichOneofArgType__under_replicated_partition_count: _TypeAlias = _typing.Literal["_under_replicated_partition_count", b"_under_replicated_partition_count"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__backup_age_ms) -> _WhichOneofReturnType__backup_age_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__broker_count) -> _WhichOneofReturnType__broker_count | None: ...
     @_typing.overload
@@ -822,3 +830,138 @@ class PendingRetention(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PendingRetention: _TypeAlias = PendingRetention  # noqa: Y015
+
+@_typing.final
+class DescribeBackupsRequest(_message.Message):
+    """Requests the state of the backups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DescribeBackupsRequest: _TypeAlias = DescribeBackupsRequest  # noqa: Y015
+
+@_typing.final
+class DescribeBackupsResponse(_message.Message):
+    """The state of the backups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AT_RISK_MS_FIELD_NUMBER: _builtins.int
+    BACKUPS_FIELD_NUMBER: _builtins.int
+    INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    IS_OVERDUE_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    at_risk_ms: _builtins.int
+    """Age of the newest complete backup, in milliseconds. Unset: there is none."""
+    interval_ms: _builtins.int
+    """The value of `backup.interval.ms`. 0: it is off, or the cluster has no archive."""
+    is_overdue: _builtins.bool
+    """True if the continuous backup is older than its interval explains."""
+    problem: _builtins.str
+    """Why the last round of the continuous backup failed, or was incomplete."""
+    @_builtins.property
+    def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSummary]:
+        """The continuous backup, if it has been taken, and then the separate backups, newest first."""
+
+    @_builtins.property
+    def deleted_topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestorableTopic]:
+        """The deleted topics in the continuous backup that the caller may describe."""
+
+    def __init__(
+        self,
+        *,
+        at_risk_ms: _builtins.int | None = ...,
+        backups: _abc.Iterable[Global___BackupSummary] | None = ...,
+        interval_ms: _builtins.int = ...,
+        is_overdue: _builtins.bool = ...,
+        problem: _builtins.str = ...,
+        deleted_topics: _abc.Iterable[Global___RestorableTopic] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk_ms", b"_at_risk_ms", "at_risk_ms", b"at_risk_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk_ms", b"_at_risk_ms", "at_risk_ms", b"at_risk_ms", "backups", b"backups", "deleted_topics", b"deleted_topics", "interval_ms", b"interval_ms", "is_overdue", b"is_overdue", "problem", b"problem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__at_risk_ms: _TypeAlias = _typing.Literal["at_risk_ms"]  # noqa: Y015
+    _WhichOneofArgType__at_risk_ms: _TypeAlias = _typing.Literal["_at_risk_ms", b"_at_risk_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__at_risk_ms) -> _WhichOneofReturnType__at_risk_ms | None: ...
+
+Global___DescribeBackupsResponse: _TypeAlias = DescribeBackupsResponse  # noqa: Y015
+
+@_typing.final
+class BackupSummary(_message.Message):
+    """The newest backup at one URL."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URL_FIELD_NUMBER: _builtins.int
+    IS_CONTINUOUS_FIELD_NUMBER: _builtins.int
+    TIME_MS_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    HAS_ERASED_RECORDS_FIELD_NUMBER: _builtins.int
+    url: _builtins.str
+    """The URL from which it can be restored."""
+    is_continuous: _builtins.bool
+    """True for the backup in the cluster's archive."""
+    time_ms: _builtins.int
+    """When it was taken, milliseconds since 1970 UTC."""
+    size_bytes: _builtins.int
+    """Size of its records, including the objects that it shares with the archive. Unset for a separate backup."""
+    has_erased_records: _builtins.bool
+    """True if it may still have records that were erased from the cluster."""
+    def __init__(
+        self,
+        *,
+        url: _builtins.str = ...,
+        is_continuous: _builtins.bool = ...,
+        time_ms: _builtins.int = ...,
+        size_bytes: _builtins.int | None = ...,
+        has_erased_records: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes", "has_erased_records", b"has_erased_records", "is_continuous", b"is_continuous", "size_bytes", b"size_bytes", "time_ms", b"time_ms", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__size_bytes: _TypeAlias = _typing.Literal["size_bytes"]  # noqa: Y015
+    _WhichOneofArgType__size_bytes: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__size_bytes) -> _WhichOneofReturnType__size_bytes | None: ...
+
+Global___BackupSummary: _TypeAlias = BackupSummary  # noqa: Y015
+
+@_typing.final
+class RestorableTopic(_message.Message):
+    """A deleted topic that can be restored."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    EXPIRY_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Name."""
+    size_bytes: _builtins.int
+    """Size of its records."""
+    expiry_ms: _builtins.int
+    """When it leaves the backup, milliseconds since 1970 UTC."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        expiry_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expiry_ms", b"expiry_ms", "name", b"name", "size_bytes", b"size_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestorableTopic: _TypeAlias = RestorableTopic  # noqa: Y015

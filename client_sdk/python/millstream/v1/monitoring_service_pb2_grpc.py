@@ -52,6 +52,11 @@ class MonitoringServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.FromString,
                 _registered_method=True)
+        self.DescribeBackups = channel.unary_unary(
+                '/millstream.v1.MonitoringService/DescribeBackups',
+                request_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsResponse.FromString,
+                _registered_method=True)
         self.PreviewRetention = channel.unary_unary(
                 '/millstream.v1.MonitoringService/PreviewRetention',
                 request_serializer=millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionRequest.SerializeToString,
@@ -86,6 +91,13 @@ class MonitoringServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DescribeBackups(self, request, context):
+        """Describes the backups of the cluster, and how much the loss of all disks would lose.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PreviewRetention(self, request, context):
         """Estimates how many records retention would delete after a change of a topic's settings, or after
         `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
@@ -111,6 +123,11 @@ def add_MonitoringServiceServicer_to_server(servicer, server):
                     servicer.DescribeBrokerUsage,
                     request_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.SerializeToString,
+            ),
+            'DescribeBackups': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeBackups,
+                    request_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsResponse.SerializeToString,
             ),
             'PreviewRetention': grpc.unary_unary_rpc_method_handler(
                     servicer.PreviewRetention,
@@ -202,6 +219,33 @@ class MonitoringService(object):
             '/millstream.v1.MonitoringService/DescribeBrokerUsage',
             millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.SerializeToString,
             millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeBackups(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.MonitoringService/DescribeBackups',
+            millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsRequest.SerializeToString,
+            millstream_dot_v1_dot_monitoring__service__pb2.DescribeBackupsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -42,6 +42,8 @@ class MonitoringServiceStub:
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]
     """Describes the disk and the recent traffic of every broker."""
+    DescribeBackups: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBackupsRequest, _monitoring_service_pb2.DescribeBackupsResponse]
+    """Describes the backups of the cluster, and how much the loss of all disks would lose."""
     PreviewRetention: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.PreviewRetentionRequest, _monitoring_service_pb2.PreviewRetentionResponse]
     """Estimates how many records retention would delete after a change of a topic's settings, or after
     `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
@@ -61,6 +63,8 @@ class MonitoringServiceAsyncStub(MonitoringServiceStub):
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]  # type: ignore[assignment]
     """Describes the disk and the recent traffic of every broker."""
+    DescribeBackups: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBackupsRequest, _monitoring_service_pb2.DescribeBackupsResponse]  # type: ignore[assignment]
+    """Describes the backups of the cluster, and how much the loss of all disks would lose."""
     PreviewRetention: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.PreviewRetentionRequest, _monitoring_service_pb2.PreviewRetentionResponse]  # type: ignore[assignment]
     """Estimates how many records retention would delete after a change of a topic's settings, or after
     `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
@@ -95,6 +99,14 @@ class MonitoringServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_monitoring_service_pb2.DescribeBrokerUsageResponse, _abc.Awaitable[_monitoring_service_pb2.DescribeBrokerUsageResponse]]:
         """Describes the disk and the recent traffic of every broker."""
+
+    @_abc_1.abstractmethod
+    def DescribeBackups(
+        self,
+        request: _monitoring_service_pb2.DescribeBackupsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_monitoring_service_pb2.DescribeBackupsResponse, _abc.Awaitable[_monitoring_service_pb2.DescribeBackupsResponse]]:
+        """Describes the backups of the cluster, and how much the loss of all disks would lose."""
 
     @_abc_1.abstractmethod
     def PreviewRetention(

@@ -137,11 +137,11 @@ groups:
           summary: "The continuous backup is overdue: the records of the last {{ $value | humanizeDuration }} are at risk."
           action: "Run `millstream backup status` for the cause."
       - alert: MillstreamRestoreFailing
-        expr: sum by (cluster, millstream_cluster) (millstream_restore_failing_replicas) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_restore_failing_partitions) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} replicas cannot read the backup from which they are being restored."
+          summary: "{{ $value }} partitions cannot read the backup from which they are being restored."
           action: "Run `millstream cluster health` for the cause, and keep the backup until the restore is complete."
       - alert: MillstreamErasurePending
         expr: max by (cluster, millstream_cluster) (millstream_erasures_pending) > 0

@@ -25,12 +25,17 @@ class GetBrokerUsageRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    INCLUDE_DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    include_deleted_topics: _builtins.bool
+    """Also list the deleted topics in the continuous backup."""
     def __init__(
         self,
+        *,
+        include_deleted_topics: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["include_deleted_topics", b"include_deleted_topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -46,6 +51,7 @@ class GetBrokerUsageResponse(_message.Message):
     HAS_OVERDUE_RECORDS_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
     ARCHIVE_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
     has_overdue_records: _builtins.bool
     """See `RetentionReport`, which a cluster below metadata version 6 cannot store."""
     @_builtins.property
@@ -60,6 +66,10 @@ class GetBrokerUsageResponse(_message.Message):
     def archive(self) -> Global___ArchiveReport:
         """The state of the archive. Unset: the broker has no `archive.url`."""
 
+    @_builtins.property
+    def backup(self) -> Global___BackupReport:
+        """The state of the continuous backup. It is empty unless this broker drives the rounds."""
+
     def __init__(
         self,
         *,
@@ -67,14 +77,47 @@ class GetBrokerUsageResponse(_message.Message):
         has_overdue_records: _builtins.bool = ...,
         disk: Global___DiskReport | None = ...,
         archive: Global___ArchiveReport | None = ...,
+        backup: Global___BackupReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "disk", b"disk", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backup", b"backup", "disk", b"disk", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "disk", b"disk", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive", b"archive", "backup", b"backup", "disk", b"disk", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetBrokerUsageResponse: _TypeAlias = GetBrokerUsageResponse  # noqa: Y015
+
+@_typing.final
+class BackupReport(_message.Message):
+    """The facts about the continuous backup that the metadata lacks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ERROR_FIELD_NUMBER: _builtins.int
+    CLEANUP_FAILS_FIELD_NUMBER: _builtins.int
+    DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    error: _builtins.str
+    """Why the last round failed, or skipped partitions. It may name any topic."""
+    cleanup_fails: _builtins.bool
+    """True if unused objects cannot be deleted."""
+    @_builtins.property
+    def deleted_topics(self) -> _containers.RepeatedCompositeFieldContainer[_monitoring_service_pb2.RestorableTopic]:
+        """The deleted topics in the newest point, if they were requested."""
+
+    def __init__(
+        self,
+        *,
+        error: _builtins.str = ...,
+        cleanup_fails: _builtins.bool = ...,
+        deleted_topics: _abc.Iterable[_monitoring_service_pb2.RestorableTopic] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cleanup_fails", b"cleanup_fails", "deleted_topics", b"deleted_topics", "error", b"error"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupReport: _TypeAlias = BackupReport  # noqa: Y015
 
 @_typing.final
 class ArchiveReport(_message.Message):

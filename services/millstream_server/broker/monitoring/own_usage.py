@@ -52,7 +52,7 @@ class OwnUsage:
         self, request: pb.GetBrokerUsageRequest, caller: Caller
     ) -> pb.GetBrokerUsageResponse:
         """Return the disk and the traffic of this broker."""
-        context = self._context
+        context, backups = self._context, self._context.backups
         try:
             total, free = await context.disk.read_usage(context.reads)
         except OSError as error:
@@ -73,6 +73,11 @@ class OwnUsage:
             has_overdue_records=overdue,
             disk=self._monitor.report(),
             archive=archive_report(self._replicas),
+            backup=pb.BackupReport(
+                error=backups.error,
+                cleanup_fails=bool(backups.cleanup_error),
+                deleted_topics=backups.deleted_topics if request.include_deleted_topics else (),
+            ),
         )
 
     async def get_replica_usage(

@@ -5,7 +5,7 @@ collection. Each handler then selects what its caller may see.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from millstream.v1 import monitoring_service_pb2 as pb
@@ -17,10 +17,17 @@ from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.monitoring.archive_health import archive_findings
+from millstream_server.broker.monitoring.backup_health import (
+    BackupFacts,
+    backup_findings,
+    backups_response,
+)
+from millstream_server.broker.monitoring.backup_metrics import backup_facts
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
+from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -47,8 +54,15 @@ _DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
 class MonitoringServicer:
     """Describes the whole cluster. Runs on the event loop."""
 
-    def __init__(self, plane: MetadataPlane, peers: Peers, alerts: Evaluation) -> None:
+    def __init__(
+        self,
+        plane: MetadataPlane,
+        peers: Peers,
+        alerts: Evaluation,
+        context: BrokerContext | None = None,
+    ) -> None:
         self._alerts = alerts
+        self._context = context
         self._plane = plane
         self._peers = peers
         self._images = FreshImages(plane)
@@ -64,15 +78,33 @@ class MonitoringServicer:
         self._check_image()
         reports, alerts = await asyncio.gather(self._health_reports.get(), self._alerts.overview())
         image = await self._images.image()
+        may_name = partial(caller.access.permits, TOPIC)
         of_archive = archive_findings(
             image,
             {node_id: response.archive for node_id, response in reports.usage.items()},
-            partial(caller.access.permits, TOPIC),
+            may_name,
         )
         of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
-        return health_response(
-            cluster_facts(image, reports), caller.access, [*of_archive, *of_alerts]
-        )
+        backups = self._backup_facts(reports.usage)
+        further = [*of_archive, *backup_findings(backups, may_name), *of_alerts]
+        response = health_response(cluster_facts(image, reports), caller.access, further)
+        if backups.at_risk_ms is not None:
+            response.backup_age_ms = backups.at_risk_ms
+        return response
+
+    async def describe_backups(
+        self, request: pb.DescribeBackupsRequest, caller: Caller
+    ) -> pb.DescribeBackupsResponse:
+        """Return the state of the backups, including one that the caller has just taken."""
+        self._check_image()
+        usage, _ = await self._ask_for_usage(await self._images.image(), with_deleted_topics=True)
+        return backups_response(self._backup_facts(usage), partial(caller.access.permits, TOPIC))
+
+    def _backup_facts(self, usage: Mapping[int, usage_pb.GetBrokerUsageResponse]) -> BackupFacts:
+        reports = [response.backup for response in usage.values()]
+        if self._context is None:
+            return BackupFacts(self._plane.image, 0)
+        return backup_facts(self._context)._replace(reports=reports)
 
     async def describe_broker_usage(
         self, request: pb.DescribeBrokerUsageRequest, caller: Caller
@@ -177,9 +209,9 @@ class MonitoringServicer:
         }
 
     async def _ask_for_usage(
-        self, image: Image
+        self, image: Image, *, with_deleted_topics: bool = False
     ) -> tuple[dict[int, usage_pb.GetBrokerUsageResponse], dict[int, str]]:
-        request = usage_pb.GetBrokerUsageRequest()
+        request = usage_pb.GetBrokerUsageRequest(include_deleted_topics=with_deleted_topics)
 
         async def ask(node: NodeState) -> usage_pb.GetBrokerUsageResponse:
             method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
@@ -231,6 +263,9 @@ def _brokers(image: Image) -> list[NodeState]:
 MONITORING_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["MonitoringService"],
     Row("DescribeHealth", MonitoringServicer.describe_health, Operation.DESCRIBE, always(CLUSTER)),
+    Row(
+        "DescribeBackups", MonitoringServicer.describe_backups, Operation.DESCRIBE, always(CLUSTER)
+    ),
     Row(
         "DescribeTopicUsage",
         MonitoringServicer.describe_topic_usage,

@@ -1,19 +1,19 @@
-"""A broker's own part in backups, restores and erasures, for metrics and health."""
+"""A broker's own part in the continuous backup, for metrics and health."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
-from millstream_server.storage.model.log_key import LogKey
+from millstream.v1.monitoring_service_pb2 import RestorableTopic
 
 
 class BackupProgress:
-    """The event loop writes these attributes, and any thread may read them."""
+    """The driver writes these attributes, and any thread may read them."""
 
     def __init__(self) -> None:
-        # Why the last round that this broker drove failed, and why it cannot delete garbage.
+        # Why the last round failed, and why unused objects cannot be deleted.
         self.error = self.cleanup_error = ""
         self.failures = 0
-        # Why a replica's restore or erasure makes no progress.
-        self.restore_errors: dict[LogKey, str] = {}
-        self.erasure_errors: dict[LogKey, str] = {}
+        self.deleted_topics: Sequence[RestorableTopic] = ()
+        # Since when this process has expected backups, by the wall clock. None if it expects none.
+        self.expected_since_ms: int | None = None
         # ``Driver.run_now``, if the broker has an archive.
         self.run_now: Callable[[], Awaitable[None]] | None = None

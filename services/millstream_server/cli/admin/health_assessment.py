@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from millstream_server.cluster.health_rules import Counts, Finding, Severity, not_responding, worst
 from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
     from millstream import ClusterHealth, HealthFinding
@@ -35,7 +36,10 @@ class Assessment:
         if texts:
             return "; ".join(texts)
         nouns = ("broker", "coordinator", "topic", "partition")
-        return ", ".join(counted(self.figures[f"{noun}s"], noun) for noun in nouns)
+        texts = [counted(self.figures[f"{noun}s"], noun) for noun in nouns]
+        if (age_s := self.figures.get("backup_age_seconds")) is not None:
+            texts.append(f"backed up {format_duration(max(1, age_s) * 1000)} ago")
+        return ", ".join(texts)
 
     def document(self) -> dict[str, Any]:
         """Return the assessment as a machine-readable document."""

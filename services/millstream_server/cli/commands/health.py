@@ -69,4 +69,7 @@ def _request_assessment(admin: "Admin") -> Assessment:
         return legacy_health.assess_locally(admin, probe)
     if (counts := reported_counts(reported)) is None:
         return legacy_health.complete(reported, admin, probe)
-    return Assessment(findings_of(reported.findings, probe.silent_ids), counts._asdict())
+    figures = counts._asdict()
+    if reported.backup_age_ms is not None:
+        figures["backup_age_seconds"] = reported.backup_age_ms // 1000
+    return Assessment(findings_of(reported.findings, probe.silent_ids), figures)
