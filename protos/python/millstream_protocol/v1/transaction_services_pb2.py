@@ -26,7 +26,7 @@ from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 from millstream.v1 import transaction_service_pb2 as millstream_dot_v1_dot_transaction__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n/millstream_server/v1/transaction_services.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\'millstream/v1/transaction_service.proto\"3\n\x0cPartitionKey\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"\xc1\x01\n\x16JoinTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12.\n\x08producer\x18\x02 \x01(\x0b\x32\x1c.millstream.v1.ProducerEpoch\x12\x36\n\npartitions\x18\x03 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\x12\x10\n\x08group_id\x18\x04 \x01(\t\x12\x13\n\x0bverify_only\x18\x05 \x01(\x08\")\n\x17JoinTransactionResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\"W\n\nEndRequest\x12\x35\n\x07request\x18\x01 \x01(\x0b\x32$.millstream.v1.EndTransactionRequest\x12\x12\n\nkeep_epoch\x18\x02 \x01(\x08\"E\n\x12\x41\x62ortListedRequest\x12/\n\x0btransaction\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.Transaction\"\x15\n\x13\x41\x62ortListedResponse\"\\\n\x11ListShardsRequest\x12\x37\n\x07request\x18\x01 \x01(\x0b\x32&.millstream.v1.ListTransactionsRequest\x12\x0e\n\x06shards\x18\x02 \x03(\r\"\xbe\x01\n\x12HoldCommitsRequest\x12\x0f\n\x07hold_id\x18\x01 \x01(\x0c\x12O\n\x0cshard_epochs\x18\x02 \x03(\x0b\x32\x39.millstream_server.v1.HoldCommitsRequest.ShardEpochsEntry\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x1a\x32\n\x10ShardEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x15\n\x13HoldCommitsResponse\"8\n\x15ReleaseCommitsRequest\x12\x0f\n\x07hold_id\x18\x01 \x01(\x0c\x12\x0e\n\x06shards\x18\x02 \x03(\r\"\x18\n\x16ReleaseCommitsResponse\"d\n\x12TransactionOutcome\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\r\x12\x0e\n\x06number\x18\x03 \x01(\x04\x12\x11\n\tcommitted\x18\x04 \x01(\x08\"\xc4\x01\n\x13WriteMarkersRequest\x12\x39\n\x07outcome\x18\x01 \x01(\x0b\x32(.millstream_server.v1.TransactionOutcome\x12\x36\n\npartitions\x18\x02 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\x12!\n\x14hanging_start_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x17\n\x15_hanging_start_offset\"K\n\x14WriteMarkersResponse\x12\x33\n\x07results\x18\x01 \x03(\x0b\x32\".millstream_server.v1.MarkerResult\"J\n\x0cMarkerResult\x12)\n\x05\x65rror\x18\x01 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x02 \x01(\t\"U\n\x1bListOpenTransactionsRequest\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\"T\n\x1cListOpenTransactionsResponse\x12\x34\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1e.millstream.v1.OpenTransaction\"~\n\x18\x45ndPendingOffsetsRequest\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x39\n\x07outcome\x18\x02 \x01(\x0b\x32(.millstream_server.v1.TransactionOutcome\x12\x15\n\rimage_version\x18\x03 \x01(\x04\"\x1b\n\x19\x45ndPendingOffsetsResponse2\x8b\x07\n\x1dTransactionCoordinatorService\x12_\n\x0cInitProducer\x12&.millstream.v1.InitTransactionsRequest\x1a\'.millstream.v1.InitTransactionsResponse\x12\x63\n\x04Join\x12,.millstream_server.v1.JoinTransactionRequest\x1a-.millstream_server.v1.JoinTransactionResponse\x12N\n\x03\x45nd\x12 .millstream_server.v1.EndRequest\x1a%.millstream.v1.EndTransactionResponse\x12X\n\x05\x41\x62ort\x12&.millstream.v1.AbortTransactionRequest\x1a\'.millstream.v1.AbortTransactionResponse\x12\x62\n\x0b\x41\x62ortListed\x12(.millstream_server.v1.AbortListedRequest\x1a).millstream_server.v1.AbortListedResponse\x12\x66\n\x08\x44\x65scribe\x12).millstream.v1.DescribeTransactionRequest\x1a*.millstream.v1.DescribeTransactionResponse\"\x03\x90\x02\x01\x12]\n\x04List\x12\'.millstream_server.v1.ListShardsRequest\x1a\'.millstream.v1.ListTransactionsResponse\"\x03\x90\x02\x01\x12\x62\n\x0bHoldCommits\x12(.millstream_server.v1.HoldCommitsRequest\x1a).millstream_server.v1.HoldCommitsResponse\x12k\n\x0eReleaseCommits\x12+.millstream_server.v1.ReleaseCommitsRequest\x1a,.millstream_server.v1.ReleaseCommitsResponse2\xfb\x01\n\rMarkerService\x12\x65\n\x0cWriteMarkers\x12).millstream_server.v1.WriteMarkersRequest\x1a*.millstream_server.v1.WriteMarkersResponse\x12\x82\x01\n\x14ListOpenTransactions\x12\x31.millstream_server.v1.ListOpenTransactionsRequest\x1a\x32.millstream_server.v1.ListOpenTransactionsResponse\"\x03\x90\x02\x01\x32\x8d\x01\n\x15PendingOffsetsService\x12t\n\x11\x45ndPendingOffsets\x12..millstream_server.v1.EndPendingOffsetsRequest\x1a/.millstream_server.v1.EndPendingOffsetsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n/millstream_server/v1/transaction_services.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\'millstream/v1/transaction_service.proto\"3\n\x0cPartitionKey\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"\xc1\x01\n\x16JoinTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12.\n\x08producer\x18\x02 \x01(\x0b\x32\x1c.millstream.v1.ProducerEpoch\x12\x36\n\npartitions\x18\x03 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\x12\x10\n\x08group_id\x18\x04 \x01(\t\x12\x13\n\x0bverify_only\x18\x05 \x01(\x08\")\n\x17JoinTransactionResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\"W\n\nEndRequest\x12\x35\n\x07request\x18\x01 \x01(\x0b\x32$.millstream.v1.EndTransactionRequest\x12\x12\n\nkeep_epoch\x18\x02 \x01(\x08\"E\n\x12\x41\x62ortListedRequest\x12/\n\x0btransaction\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.Transaction\"\x15\n\x13\x41\x62ortListedResponse\"\\\n\x11ListShardsRequest\x12\x37\n\x07request\x18\x01 \x01(\x0b\x32&.millstream.v1.ListTransactionsRequest\x12\x0e\n\x06shards\x18\x02 \x03(\r\"\xbe\x01\n\x12HoldCommitsRequest\x12\x0f\n\x07hold_id\x18\x01 \x01(\x0c\x12O\n\x0cshard_epochs\x18\x02 \x03(\x0b\x32\x39.millstream_server.v1.HoldCommitsRequest.ShardEpochsEntry\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x1a\x32\n\x10ShardEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\xcd\x01\n\x13HoldCommitsResponse\x12J\n\x0clast_commits\x18\x01 \x03(\x0b\x32\x34.millstream_server.v1.HoldCommitsResponse.LastCommit\x12\x12\n\noffsets_ms\x18\x02 \x01(\x03\x12\x12\n\nunknown_ms\x18\x03 \x01(\x03\x1a\x42\n\nLastCommit\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\"8\n\x15ReleaseCommitsRequest\x12\x0f\n\x07hold_id\x18\x01 \x01(\x0c\x12\x0e\n\x06shards\x18\x02 \x03(\r\"\x18\n\x16ReleaseCommitsResponse\"d\n\x12TransactionOutcome\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\r\x12\x0e\n\x06number\x18\x03 \x01(\x04\x12\x11\n\tcommitted\x18\x04 \x01(\x08\"\xc4\x01\n\x13WriteMarkersRequest\x12\x39\n\x07outcome\x18\x01 \x01(\x0b\x32(.millstream_server.v1.TransactionOutcome\x12\x36\n\npartitions\x18\x02 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\x12!\n\x14hanging_start_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x17\n\x15_hanging_start_offset\"K\n\x14WriteMarkersResponse\x12\x33\n\x07results\x18\x01 \x03(\x0b\x32\".millstream_server.v1.MarkerResult\"J\n\x0cMarkerResult\x12)\n\x05\x65rror\x18\x01 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x02 \x01(\t\"U\n\x1bListOpenTransactionsRequest\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".millstream_server.v1.PartitionKey\"T\n\x1cListOpenTransactionsResponse\x12\x34\n\x0ctransactions\x18\x01 \x03(\x0b\x32\x1e.millstream.v1.OpenTransaction\"~\n\x18\x45ndPendingOffsetsRequest\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x39\n\x07outcome\x18\x02 \x01(\x0b\x32(.millstream_server.v1.TransactionOutcome\x12\x15\n\rimage_version\x18\x03 \x01(\x04\"\x1b\n\x19\x45ndPendingOffsetsResponse2\x8b\x07\n\x1dTransactionCoordinatorService\x12_\n\x0cInitProducer\x12&.millstream.v1.InitTransactionsRequest\x1a\'.millstream.v1.InitTransactionsResponse\x12\x63\n\x04Join\x12,.millstream_server.v1.JoinTransactionRequest\x1a-.millstream_server.v1.JoinTransactionResponse\x12N\n\x03\x45nd\x12 .millstream_server.v1.EndRequest\x1a%.millstream.v1.EndTransactionResponse\x12X\n\x05\x41\x62ort\x12&.millstream.v1.AbortTransactionRequest\x1a\'.millstream.v1.AbortTransactionResponse\x12\x62\n\x0b\x41\x62ortListed\x12(.millstream_server.v1.AbortListedRequest\x1a).millstream_server.v1.AbortListedResponse\x12\x66\n\x08\x44\x65scribe\x12).millstream.v1.DescribeTransactionRequest\x1a*.millstream.v1.DescribeTransactionResponse\"\x03\x90\x02\x01\x12]\n\x04List\x12\'.millstream_server.v1.ListShardsRequest\x1a\'.millstream.v1.ListTransactionsResponse\"\x03\x90\x02\x01\x12\x62\n\x0bHoldCommits\x12(.millstream_server.v1.HoldCommitsRequest\x1a).millstream_server.v1.HoldCommitsResponse\x12k\n\x0eReleaseCommits\x12+.millstream_server.v1.ReleaseCommitsRequest\x1a,.millstream_server.v1.ReleaseCommitsResponse2\xfb\x01\n\rMarkerService\x12\x65\n\x0cWriteMarkers\x12).millstream_server.v1.WriteMarkersRequest\x1a*.millstream_server.v1.WriteMarkersResponse\x12\x82\x01\n\x14ListOpenTransactions\x12\x31.millstream_server.v1.ListOpenTransactionsRequest\x1a\x32.millstream_server.v1.ListOpenTransactionsResponse\"\x03\x90\x02\x01\x32\x8d\x01\n\x15PendingOffsetsService\x12t\n\x11\x45ndPendingOffsets\x12..millstream_server.v1.EndPendingOffsetsRequest\x1a/.millstream_server.v1.EndPendingOffsetsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -59,32 +59,34 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HOLDCOMMITSREQUEST']._serialized_end=902
   _globals['_HOLDCOMMITSREQUEST_SHARDEPOCHSENTRY']._serialized_start=852
   _globals['_HOLDCOMMITSREQUEST_SHARDEPOCHSENTRY']._serialized_end=902
-  _globals['_HOLDCOMMITSRESPONSE']._serialized_start=904
-  _globals['_HOLDCOMMITSRESPONSE']._serialized_end=925
-  _globals['_RELEASECOMMITSREQUEST']._serialized_start=927
-  _globals['_RELEASECOMMITSREQUEST']._serialized_end=983
-  _globals['_RELEASECOMMITSRESPONSE']._serialized_start=985
-  _globals['_RELEASECOMMITSRESPONSE']._serialized_end=1009
-  _globals['_TRANSACTIONOUTCOME']._serialized_start=1011
-  _globals['_TRANSACTIONOUTCOME']._serialized_end=1111
-  _globals['_WRITEMARKERSREQUEST']._serialized_start=1114
-  _globals['_WRITEMARKERSREQUEST']._serialized_end=1310
-  _globals['_WRITEMARKERSRESPONSE']._serialized_start=1312
-  _globals['_WRITEMARKERSRESPONSE']._serialized_end=1387
-  _globals['_MARKERRESULT']._serialized_start=1389
-  _globals['_MARKERRESULT']._serialized_end=1463
-  _globals['_LISTOPENTRANSACTIONSREQUEST']._serialized_start=1465
-  _globals['_LISTOPENTRANSACTIONSREQUEST']._serialized_end=1550
-  _globals['_LISTOPENTRANSACTIONSRESPONSE']._serialized_start=1552
-  _globals['_LISTOPENTRANSACTIONSRESPONSE']._serialized_end=1636
-  _globals['_ENDPENDINGOFFSETSREQUEST']._serialized_start=1638
-  _globals['_ENDPENDINGOFFSETSREQUEST']._serialized_end=1764
-  _globals['_ENDPENDINGOFFSETSRESPONSE']._serialized_start=1766
-  _globals['_ENDPENDINGOFFSETSRESPONSE']._serialized_end=1793
-  _globals['_TRANSACTIONCOORDINATORSERVICE']._serialized_start=1796
-  _globals['_TRANSACTIONCOORDINATORSERVICE']._serialized_end=2703
-  _globals['_MARKERSERVICE']._serialized_start=2706
-  _globals['_MARKERSERVICE']._serialized_end=2957
-  _globals['_PENDINGOFFSETSSERVICE']._serialized_start=2960
-  _globals['_PENDINGOFFSETSSERVICE']._serialized_end=3101
+  _globals['_HOLDCOMMITSRESPONSE']._serialized_start=905
+  _globals['_HOLDCOMMITSRESPONSE']._serialized_end=1110
+  _globals['_HOLDCOMMITSRESPONSE_LASTCOMMIT']._serialized_start=1044
+  _globals['_HOLDCOMMITSRESPONSE_LASTCOMMIT']._serialized_end=1110
+  _globals['_RELEASECOMMITSREQUEST']._serialized_start=1112
+  _globals['_RELEASECOMMITSREQUEST']._serialized_end=1168
+  _globals['_RELEASECOMMITSRESPONSE']._serialized_start=1170
+  _globals['_RELEASECOMMITSRESPONSE']._serialized_end=1194
+  _globals['_TRANSACTIONOUTCOME']._serialized_start=1196
+  _globals['_TRANSACTIONOUTCOME']._serialized_end=1296
+  _globals['_WRITEMARKERSREQUEST']._serialized_start=1299
+  _globals['_WRITEMARKERSREQUEST']._serialized_end=1495
+  _globals['_WRITEMARKERSRESPONSE']._serialized_start=1497
+  _globals['_WRITEMARKERSRESPONSE']._serialized_end=1572
+  _globals['_MARKERRESULT']._serialized_start=1574
+  _globals['_MARKERRESULT']._serialized_end=1648
+  _globals['_LISTOPENTRANSACTIONSREQUEST']._serialized_start=1650
+  _globals['_LISTOPENTRANSACTIONSREQUEST']._serialized_end=1735
+  _globals['_LISTOPENTRANSACTIONSRESPONSE']._serialized_start=1737
+  _globals['_LISTOPENTRANSACTIONSRESPONSE']._serialized_end=1821
+  _globals['_ENDPENDINGOFFSETSREQUEST']._serialized_start=1823
+  _globals['_ENDPENDINGOFFSETSREQUEST']._serialized_end=1949
+  _globals['_ENDPENDINGOFFSETSRESPONSE']._serialized_start=1951
+  _globals['_ENDPENDINGOFFSETSRESPONSE']._serialized_end=1978
+  _globals['_TRANSACTIONCOORDINATORSERVICE']._serialized_start=1981
+  _globals['_TRANSACTIONCOORDINATORSERVICE']._serialized_end=2888
+  _globals['_MARKERSERVICE']._serialized_start=2891
+  _globals['_MARKERSERVICE']._serialized_end=3142
+  _globals['_PENDINGOFFSETSSERVICE']._serialized_start=3145
+  _globals['_PENDINGOFFSETSSERVICE']._serialized_end=3286
 # @@protoc_insertion_point(module_scope)

@@ -265,16 +265,61 @@ Global___HoldCommitsRequest: _TypeAlias = HoldCommitsRequest  # noqa: Y015
 
 @_typing.final
 class HoldCommitsResponse(_message.Message):
-    """Every commit that was decided before the call is complete."""
+    """Every commit that was decided before the call is complete.
+    The times are those of the newest decisions, in milliseconds since 1970 UTC.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class LastCommit(_message.Message):
+        """The last commit of a transaction with a partition."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        TOPIC_ID_FIELD_NUMBER: _builtins.int
+        PARTITION_FIELD_NUMBER: _builtins.int
+        TIME_MS_FIELD_NUMBER: _builtins.int
+        topic_id: _builtins.bytes
+        """Id of the topic, 16 bytes."""
+        partition: _builtins.int
+        """Partition number."""
+        time_ms: _builtins.int
+        """The time."""
+        def __init__(
+            self,
+            *,
+            topic_id: _builtins.bytes = ...,
+            partition: _builtins.int = ...,
+            time_ms: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["partition", b"partition", "time_ms", b"time_ms", "topic_id", b"topic_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    LAST_COMMITS_FIELD_NUMBER: _builtins.int
+    OFFSETS_MS_FIELD_NUMBER: _builtins.int
+    UNKNOWN_MS_FIELD_NUMBER: _builtins.int
+    offsets_ms: _builtins.int
+    """The last commit with the offsets of a group."""
+    unknown_ms: _builtins.int
+    """Commits up to this time may have had any partitions."""
+    @_builtins.property
+    def last_commits(self) -> _containers.RepeatedCompositeFieldContainer[Global___HoldCommitsResponse.LastCommit]:
+        """The partitions that have had transactions."""
+
     def __init__(
         self,
+        *,
+        last_commits: _abc.Iterable[Global___HoldCommitsResponse.LastCommit] | None = ...,
+        offsets_ms: _builtins.int = ...,
+        unknown_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_commits", b"last_commits", "offsets_ms", b"offsets_ms", "unknown_ms", b"unknown_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

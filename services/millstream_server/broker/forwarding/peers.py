@@ -4,6 +4,7 @@ from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as alert_pb_grpc
+from millstream_protocol.v1 import capture_service_pb2_grpc as capture_pb_grpc
 from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
@@ -42,6 +43,11 @@ class Peers:
     def disk_stub(self, image: Image, node_id: int) -> "disk_pb_grpc.DiskServiceAsyncStub":
         """Stub of a leader that acts for this broker's disk. Raises as ``stub`` does."""
         return disk_pb_grpc.DiskServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def capture_stub(self, image: Image, node_id: int) -> "capture_pb_grpc.CaptureServiceAsyncStub":
+        """Stub of a leader whose logs a backup needs. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return capture_pb_grpc.CaptureServiceStub(channel)
 
     def alert_stub(
         self, image: Image, node_id: int

@@ -25,6 +25,7 @@ _PAUSES = 9
 # twice the rate of incoming records. Otherwise it would never catch up on a busy broker.
 _BYTES_PER_S_MIN = 4 * 1024 * 1024
 _TIMES_NEW = 2
+_CAPTURE_POLL_S = 0.05
 
 
 class _Candidate(NamedTuple):
@@ -98,7 +99,11 @@ class Compacting:
             context.counters.compacted_bytes += read_bytes
             if replacement is None:
                 await self._pause(context.loop_time() - began_s, read_bytes)
-            elif not await write(log, partial(log.replace_segments, replacement)):
+                continue
+            # A backup needs the values at its cut, even if newer ones have replaced them.
+            while replica.captures:  # noqa: ASYNC110 - an event for each replica costs memory
+                await asyncio.sleep(_CAPTURE_POLL_S)
+            if not await write(log, partial(log.replace_segments, replacement)):
                 return
         await write(log, partial(log.note_compacted, compaction))
 

@@ -103,6 +103,8 @@ class Replica:
         self.settings = settings
         # A leader epoch, and the offset up to which the archive matches that leader's log.
         self.leader_archived_end = (-1, 0)
+        # The last stable offset at each backup's cut that is still being copied.
+        self.captures: dict[object, int] = {}
         self.counters = counters
         # True for internal topics.
         self.internal = False

@@ -15,6 +15,7 @@ from millstream_server.cluster.coordinators import coordinator_of, owner_of, ret
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.cluster.serving.watch_streams import out_of_touch
+from millstream_server.cluster.transactions.held_commits import HeldCommits
 from millstream_server.cluster.transactions.ids import check_transactional_id, unknown_id
 from millstream_server.cluster.transactions.shards import (
     ensure_transaction_shards,
@@ -150,10 +151,10 @@ class TransactionCoordinators:
         return await retry_while(attempt, _WAIT_S)
 
     @asynccontextmanager
-    async def holding_commits(self, hold_id: bytes, timeout_ms: int) -> AsyncIterator[Image]:
+    async def holding_commits(self, hold_id: bytes, timeout_ms: int) -> AsyncIterator[HeldCommits]:
         """Run a block during which each transaction is committed in all its partitions or in none.
-        Yields an image with all those partitions. Raises ServiceError afterwards if a coordinator
-        may have decided a commit meanwhile, as it does after ``timeout_ms``."""
+        Raises ServiceError afterwards if a coordinator may have decided a commit meanwhile, as it
+        does after ``timeout_ms``."""
         image = await self._plane.read_barrier()
         owned: dict[int, dict[int, int]] = {}
         for lease in image.transaction_shards:
@@ -172,8 +173,8 @@ class TransactionCoordinators:
         # A stalled commit or coordinator fails this trial, which delays no producer.
         await asyncio.gather(*(hold(node_id, b"") for node_id in owned))
         try:
-            await asyncio.gather(*(hold(node_id, hold_id) for node_id in owned))
-            yield await self._plane.read_barrier() if owned else image
+            responses = await asyncio.gather(*(hold(node_id, hold_id) for node_id in owned))
+            yield HeldCommits(await self._plane.read_barrier() if owned else image, responses)
         finally:
             results = await asyncio.gather(*map(release, owned), return_exceptions=True)
         for result in results:

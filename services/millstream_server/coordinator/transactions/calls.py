@@ -142,7 +142,15 @@ class TransactionCalls:
             if request.hold_id:
                 shard.commit_holds.add(request.hold_id, timeout_s)
         await asyncio.gather(*(shard.finish_commits(timeout_s) for shard in shards))
-        return pb.HoldCommitsResponse()
+        response, newest = pb.HoldCommitsResponse(), dict[Partition, int]()
+        for times in (shard.core.commit_times for shard in shards if request.hold_id):
+            response.unknown_ms = max(response.unknown_ms, times.unknown_ms)
+            response.offsets_ms = max(response.offsets_ms, times.offsets_ms)
+            for partition, time_ms in times.by_partition.items():
+                newest[partition] = max(newest.get(partition, 0), time_ms)
+        for (topic_id, number), time_ms in sorted(newest.items()):
+            response.last_commits.add(topic_id=topic_id, partition=number, time_ms=time_ms)
+        return response
 
     async def _release_commits(
         self, request: pb.ReleaseCommitsRequest

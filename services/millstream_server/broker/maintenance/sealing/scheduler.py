@@ -254,7 +254,10 @@ class Sealing:
         replica, clock = watched.replica, self._context.clock
         now_ms = clock.monotonic_ms()
         watched.planned_start = replica.log.start_offset
-        end_offset = min(watched.settled_offset, replica.last_stable_offset)
+        # Sealing applies markers, but a backup must not see those that follow its cut.
+        end_offset = min(
+            watched.settled_offset, replica.last_stable_offset, *replica.captures.values()
+        )
         job = partial(replica.log.sealer.plan, self._policy(watched), clock.wall_ms(), end_offset)
         with self._reporting_failure(watched, RewriteKind.SEAL):
             if plan := await run_job(self._thread, job):

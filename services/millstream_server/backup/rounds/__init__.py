@@ -1,0 +1,1 @@
+"""The steps of a backup that the continuous and the separate backup share."""

@@ -1,0 +1,59 @@
+"""A cut: the end offsets at which a backup point covers the logs. This module does no I/O."""
+
+from msgspec import Struct
+
+from millstream_server.storage.model.log_key import LogKey
+
+#: Leaders release a cut that has not been renewed for this long.
+CUT_EXPIRY_S = 30.0
+# The times of commits and of cuts come from the clocks of different nodes.
+_CLOCK_MARGIN_MS = 10_000
+
+
+class CutPartition(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A partition at a cut."""
+
+    # The broker that was asked to capture the log, if any, and why the log is not captured.
+    leader_id: int | None = None
+    problem: str = ""
+    end_offset: int = 0
+    # The average size of a record.
+    record_bytes: int = 0
+    # No transaction with this partition was committed after this time. Zero: none ever was.
+    last_commit_ms: int = 0
+
+    def may_have_commits_since(self, cut_ms: int) -> bool:
+        """Return True if the partition's state at an earlier cut may lack part of a transaction."""
+        return self.last_commit_ms > max(0, cut_ms - _CLOCK_MARGIN_MS)
+
+
+class CutTopic(Struct, frozen=True):
+    """A topic with its exported settings, and its partitions by number."""
+
+    name: str
+    topic_id: bytes
+    settings: bytes
+    partitions: tuple[CutPartition, ...]
+
+
+class Cut(Struct, frozen=True, kw_only=True):
+    """The captured logs of all leaders. Only a final cut has metadata, and can become a point."""
+
+    cut_id: bytes
+    is_final: bool
+    # The cut includes every record that was committed before this time.
+    cut_ms: int
+    cluster_id: str
+    image_version: int
+    # The number of the newest erasure.
+    erasure: int
+    metadata: bytes
+    topics: tuple[CutTopic, ...]
+
+    def partitions(self) -> dict[LogKey, tuple[str, CutPartition]]:
+        """Return all partitions, with the names of their topics."""
+        return {
+            LogKey(topic.topic_id, number): (topic.name, partition)
+            for topic in self.topics
+            for number, partition in enumerate(topic.partitions)
+        }

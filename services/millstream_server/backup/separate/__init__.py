@@ -1,0 +1,1 @@
+"""A separate backup, for which a client reads the cluster and writes the objects."""

@@ -1,0 +1,1 @@
+"""Takes the cuts of backups, and serves the captured logs."""

@@ -1,0 +1,36 @@
+"""Remembers when transactions last committed in each partition. This module does no I/O.
+
+A backup can leave out an unavailable partition only if no recent transaction includes it.
+"""
+
+from millstream_server.coordinator.transactions.records import Partition, Phase, Transaction
+
+# Deleted topics would otherwise accumulate.
+_PARTITIONS_MAX = 10_000
+
+
+class CommitTimes:
+    """Upper bounds for the wall-clock times of one shard's commit decisions."""
+
+    def __init__(self) -> None:
+        self.by_partition: dict[Partition, int] = {}
+        #: For transactions with the offsets of a group.
+        self.offsets_ms = 0
+        #: For transactions whose partitions are unknown.
+        self.unknown_ms = 0
+
+    def note(self, before: Transaction | None, after: Transaction) -> None:
+        """Note the next stored state of a transactional id."""
+        time_ms = after.updated_ms
+        decided_count = before.number - (before.phase is Phase.ONGOING) if before else 0
+        if after.number - after.is_active > decided_count:  # Compaction has removed a decision.
+            self.unknown_ms = max(self.unknown_ms, time_ms)
+        if after.phase is not Phase.PREPARE_COMMIT:
+            return
+        if after.group_ids:
+            self.offsets_ms = max(self.offsets_ms, time_ms)
+        for partition in after.partitions:
+            self.by_partition[partition] = max(self.by_partition.get(partition, 0), time_ms)
+        if len(self.by_partition) > _PARTITIONS_MAX:
+            self.unknown_ms = max(self.unknown_ms, *self.by_partition.values())
+            self.by_partition.clear()
