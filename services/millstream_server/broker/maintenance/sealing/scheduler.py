@@ -85,7 +85,7 @@ class Sealing:
         self._replicas = replicas
         self._context = replicas.context
         self._thread = thread
-        self._rewriting = Rewriting(replicas.context, thread)
+        self.rewriting = Rewriting(replicas.context, thread)
         self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
         self._watched: dict[LogKey, _Watched] = {}
         self._to_plan: dict[LogKey, None] = {}
@@ -269,7 +269,7 @@ class Sealing:
     async def _roll(self, key: LogKey) -> None:
         if watched := self._find(key):
             with self._reporting_failure(watched, RewriteKind.SEAL):
-                await self._rewriting.roll(watched.replica.log)
+                await self.rewriting.roll(watched.replica.log)
 
     async def _rewrite(self, key: LogKey) -> None:
         # The log may have changed while it waited, so it needs a new plan.
@@ -278,7 +278,7 @@ class Sealing:
                 now_ms = self._context.clock.monotonic_ms()
                 self._context.lasting_backlog.note_unsealing(key, now_ms)
             with self._reporting_failure(watched, plan.kind):
-                if await self._rewriting.rewrite(watched.replica.log, plan):
+                if await self.rewriting.rewrite(watched.replica.log, plan):
                     self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
                     watched.failures.clear(plan.kind)
                     self._to_plan[key] = None
