@@ -248,6 +248,9 @@ bench/search: setup ## Measure disk use, sealing and searches of logs, beside gr
 bench/archive: setup ## Measure searches, consumers, producers and requests with an archive on MinIO: MEGABYTES DELAY REPEAT SECONDS ONLY
 	@$(BIN)/python -m tools.benchmarks.archive
 
+bench/backup: setup ## Measure a restore, and producers during backups, on MinIO: MEGABYTES BACKLOG DELAY REPEAT ONLY
+	@$(BIN)/python -m tools.benchmarks.backup
+
 bench/alerts: setup ## Measure the CPU time of 100 alert rules, and how soon alerts fire: ONLY SECONDS PARTITIONS
 	@$(BIN)/python -m tools.benchmarks.alerts
 

@@ -44,6 +44,7 @@ from millstream_server.broker.maintenance.scrub import Scrub
 from millstream_server.broker.maintenance.sealing.scheduler import Sealing
 from millstream_server.broker.maintenance.upkeep import Upkeep
 from millstream_server.broker.monitoring.archive_metrics import ArchiveMetrics
+from millstream_server.broker.monitoring.backup_metrics import BackupMetrics
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
 from millstream_server.broker.produce.appender import Appender
@@ -332,6 +333,7 @@ class BrokerApp:
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)
         self._registry.register(ArchiveMetrics(self.replicas))
+        self._registry.register(BackupMetrics(context))
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)
@@ -421,7 +423,8 @@ class BrokerApp:
         self._servicer.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
-            MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers, self._evaluation)
+            MONITORING_SERVICE,
+            MonitoringServicer(self._cluster, self._peers, self._evaluation, self.replicas.context),
         )
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)

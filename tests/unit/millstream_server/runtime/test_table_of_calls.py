@@ -122,6 +122,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("DescribeHealth", {}, "DESCRIBE", [CLUSTER]),
     ("DescribeTopicUsage", {}, "DESCRIBE", [ANY_TOPIC]),
     ("DescribeTopicUsage", {"topics": ["a", "b"]}, "DESCRIBE", [A, B]),
+    ("DescribeBackups", {}, "DESCRIBE", [CLUSTER]),
     ("DescribeBrokerUsage", {}, "DESCRIBE", [CLUSTER]),
     ("PreviewRetention", {}, "DESCRIBE_CONFIGS", [CLUSTER]),
     ("PreviewRetention", {"topic": "a"}, "DESCRIBE_CONFIGS", [A]),
