@@ -23,6 +23,7 @@ from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServic
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.admin.resuming import Resuming
+from millstream_server.broker.backups.cuts.servicer import BackupServicer
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
 from millstream_server.broker.disk_space.monitor import DiskMonitor
@@ -277,7 +278,9 @@ class BrokerApp:
         if self._first_usage is not None:
             context.disk.note_first_usage(self._first_usage)
         self.replicas = Replicas(context)
-        self._joins = Joins(context, TransactionCoordinators(cluster, self._dial))
+        coordinators = TransactionCoordinators(cluster, self._dial)
+        self._joins = Joins(context, coordinators)
+        self._backups = BackupServicer(self.replicas, self._peers, coordinators, self._random)
         self.appender = Appender(self.replicas, self._joins)
         self._followed = FollowedPartitions(
             context,
@@ -421,6 +424,7 @@ class BrokerApp:
     def register(self, table: CallTable) -> None:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
+        self._backups.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
             MONITORING_SERVICE,
