@@ -173,6 +173,8 @@ class Node:
                 await self._broker.check_archive()
             except ServiceError as error:
                 raise NodeStartError(str(error)) from None
+        if self._config.restore_from:
+            await self._wait_for_import(self._view)
         if self._metadata is not None:
             await self._wait_until_voting(self._metadata, self._view)
         await self._server.set_serving(*self._services)
@@ -396,7 +398,12 @@ class Node:
             store_voters=self._voters_file.store,
         )
         server.table.gate = self._guard = Guard(
-            self._security_config, self._view, self._clock, self._metrics, self._jwts
+            self._security_config,
+            self._view,
+            self._clock,
+            self._metrics,
+            self._jwts,
+            restores=bool(config.restore_from),
         )
         server.table.throttle = CallQuotas(self._guard.accounts)
         server.on_closed = self._guard.accounts.disconnected
@@ -459,7 +466,7 @@ class Node:
         assert self._public_metadata is not None
         # Load the Kafka routes first, because the import would stall roles that are already
         # running.
-        kafka_routes = self._kafka_routes(self._view) if ports.kafka else []
+        self._routes = self._kafka_routes(self._view) if ports.kafka else []
         roles = (
             self._public_metadata,
             self._security,
@@ -501,12 +508,26 @@ class Node:
         if self._coordinator is not None:
             await self._coordinator.start()
         disconnect_when_fenced(self._view, identity, ports.disconnect_kafka_clients)
-        ports.start_kafka(kafka_routes, self._guard)
-        if self._broker is not None:
-            ports.start_syslog(self._broker.line_store, self._guard)
+        if not self._config.restore_from:
+            self._start_kafka_and_syslog()
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)
+
+    def _start_kafka_and_syslog(self) -> None:
+        assert self._ports is not None
+        self._ports.start_kafka(self._routes, self._guard)
+        if self._broker is not None:
+            self._ports.start_syslog(self._broker.line_store, self._guard)
+
+    async def _wait_for_import(self, view: ClusterView) -> None:
+        """Clients would take the missing users and topics of an empty cluster for final."""
+        while (image := view.image).awaits_import:  # noqa: ASYNC110 - happens once per cluster
+            await asyncio.sleep(_PAUSE_S)
+        if image.security.acls and not self._config.authenticates:
+            problem = "the restored cluster has ACLs, but authentication.mode is off"
+            _log.warning("check the security settings", problem=problem)
+        self._start_kafka_and_syslog()
 
     async def _try(self, attempt: Awaitable[_Result]) -> _Result | None:
         """Return the result, or None after a transient error, so that the caller retries."""

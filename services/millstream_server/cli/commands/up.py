@@ -389,7 +389,9 @@ def _up_cluster(
     flags = {"auto.create.topics.enable": "true", **given}
     # Each node validates its configuration too, but would report a mistake only in its log.
     security = secured.node_settings("node-1") if secured else {}
-    shared = load_node_config(config_path, os.environ, {**flags, **security})
+    shared = load_node_config(
+        config_path, os.environ, {**flags, **security, "data.dir": str(folder)}
+    )
     if shared.config.all_listeners[1:] or shared.config.model_extra:
         raise CommandError(
             "with --brokers each node has one listener: run a single process, or start each node "
@@ -397,7 +399,10 @@ def _up_cluster(
         )
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins if key not in security}
+    del config["data.dir"]
     config.setdefault(_CONSOLE_KEY, True)
+    if shared.config.restore_from:
+        config.setdefault("restore.brokers", brokers)
     for key in ("listeners", _ADMIN_KEY):
         if key in config:
             invocation.output.note(
