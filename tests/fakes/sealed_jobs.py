@@ -23,6 +23,9 @@ class InProcessJobs:
 
         return decode_result(encode(run.run_job(decode_job(encode(job)), self._files)))
 
+    def restart(self) -> None:
+        """These jobs have no cache."""
+
     async def close(self) -> None:
         """See ``SealedJobs``."""
         self._thread.close()

@@ -11,7 +11,9 @@ from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.partition import PartitionArchiver
+from millstream_server.broker.archiving.set_aside import SET_ASIDE
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
@@ -27,8 +29,10 @@ class Archiver:
     def __init__(self, context: ArchiverContext) -> None:
         self._context = context
         self._partitions: dict[LogKey, PartitionArchiver] = {}
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks: dict[asyncio.Task[object], None] = {}
         context.broker.archiving.resume = self.resume
+        context.broker.archiving.erase = self.erase
+        context.broker.archiving.set_aside_lists = self.set_aside_lists
 
     async def run(self) -> None:
         """Inspect the partitions, and start their work, until the task is cancelled."""
@@ -85,3 +89,29 @@ class Archiver:
         progress = self._context.broker.archiving
         progress.partitions = {**progress.partitions, key: partition.inspect()}
         return result
+
+    async def erase(self, key: LogKey, erased: ErasedOffsets) -> bool:
+        """Remove erased and deleted records from the archive of a tiered partition. Return True if
+        a segment had erased records. Raises ServiceError."""
+        partition = self._partition_of(self._context.replicas.find(*key))
+        if partition is None:
+            raise ServiceError(Reason.NOT_LEADER, "this broker does not lead the partition")
+        # A cancelled caller must not let another step begin while a commit is in flight.
+        task = asyncio.create_task(partition.erase(erased), name="broker-erases-from-archive")
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return await asyncio.shield(task)
+
+    async def set_aside_lists(self, key: LogKey) -> list[str]:
+        """Return the URLs of a led partition's lists of set-aside segments. An erasure cannot find
+        the records that only those segments have. Raises ServiceError."""
+        context = self._context
+        if (partition := self._partition_of(context.replicas.find(*key))) is None:
+            return []
+        folder = partition.manifest.folder.published_path
+        try:
+            names = await context.names_in(folder)
+        except StoreError as error:
+            raise ServiceError(Reason.UNAVAILABLE, str(error)) from error
+        url = f"{context.archive.store.url.rstrip('/')}/{folder}"
+        return [f"{url}/{name}" for name in names if name.endswith(SET_ASIDE)]

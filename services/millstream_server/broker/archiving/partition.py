@@ -7,11 +7,14 @@ from typing import NamedTuple
 
 import structlog
 
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.archiving.collecting import Collecting
 from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.erasing import Erasing
 from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
+from millstream_server.broker.archiving.presences import DeletionsSuspendedError
 from millstream_server.broker.archiving.resuming import resume
 from millstream_server.broker.archiving.retention import Retention
 from millstream_server.broker.archiving.rules.conflicts import ConflictError
@@ -21,6 +24,7 @@ from millstream_server.broker.archiving.trimming import Trimming
 from millstream_server.broker.archiving.uploading import Uploading
 from millstream_server.broker.replicas.archive_status import ArchiveStatus
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.errors import LogGoneError, StorageError
 
 _log = structlog.get_logger()
@@ -53,6 +57,7 @@ class PartitionArchiver:
         self._loss = ""
         self._uploading = uploading = Uploading(manifest)
         retention, trimming = Retention(manifest), Trimming(manifest)
+        self._erasing = Erasing(manifest)
         collecting = Collecting(manifest)
         self._steps = (
             _Step("publishing", self._is_publishing_due, self._publish, Retry()),
@@ -167,3 +172,28 @@ class PartitionArchiver:
             self._begin()
         _log.warning("archiving was resumed", reason=result, **self._names)
         return result
+
+    async def erase(self, erased: ErasedOffsets) -> bool:
+        """See ``Archiver.erase``."""
+        async with self._working, self._context.turns:
+            try:
+                if self._conflict:
+                    raise ConflictError(self._conflict)
+                await self._publish()
+                self._uploading.forget_uploads()
+                if (trimming := Trimming(self.manifest)).is_due(self._context.clock.monotonic_ms()):
+                    await trimming.run()
+                return await self._erasing.run(erased)
+            except ConflictError as error:
+                self._stop(str(error))
+                command = f"millstream topic resume-archiving {self._replica.state.topic}"
+                reason = f"archiving is stopped, because {error}; run `{command}`"
+            except (
+                StoreError,
+                CorruptManifestError,
+                StorageError,
+                OSError,
+                DeletionsSuspendedError,
+            ) as error:
+                reason = str(error)
+        raise ServiceError(Reason.UNAVAILABLE, f"cannot erase from the archive yet: {reason}")

@@ -88,6 +88,15 @@ class Presences:
         if not self.copies.allow_deletion(at_once=at_once):
             raise DeletionsSuspendedError("a copy of this cluster may be using the archive")
 
+    async def check_erasure(self) -> None:
+        """Like ``check_deletion`` at once, but first give each unknown presence the time to prove
+        a copy, because deleted segments cannot be published again."""
+        await self.check_deletion(at_once=True)
+        if not self.copies.are_quiet_for(2 * _PERIOD_MS_MAX):
+            raise DeletionsSuspendedError(
+                "checking that no copy of this cluster uses the archive, which takes two minutes"
+            )
+
     async def _observe(self, age_ms_max: int) -> None:
         async with self._observing:
             now_ms = self._broker.clock.monotonic_ms()

@@ -4,7 +4,7 @@ A list of them, in the format of a manifest's page, lies beside the published he
 objects until an operator deletes it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from msgspec import DecodeError, json
 
@@ -54,6 +54,15 @@ async def pinned_names(manifest: LedManifest, published: Iterable[str]) -> set[s
             data = await manifest.context.archive.store.get(manifest.folder.published_key(name))
             pinned.update(_decode_names(name, data))
     return pinned
+
+
+async def set_aside_pages(
+    manifest: LedManifest, published: Iterable[str]
+) -> AsyncIterator[tuple[str, Page]]:
+    """Yield the key and the content of each list that has entries. Raises like ``pinned_names``."""
+    for key in map(manifest.folder.published_key, published):
+        if key.endswith(SET_ASIDE) and not key.endswith(_UNLISTED):
+            yield key, decode_page(await manifest.context.archive.store.get(key))
 
 
 def _decode_names(list_name: str, data: bytes) -> list[str]:

@@ -95,6 +95,10 @@ class Uploading:
         end_offset = min(self._due_offset, self._replica.last_stable_offset)
         return segment.base_offset <= next_offset and segment.tail.next_offset <= end_offset
 
+    def forget_uploads(self) -> None:
+        """Discard the uploads of a failed commit, so that their objects may be deleted."""
+        self._uploaded = {}
+
     async def run(self) -> None:
         """Upload and commit some of the segments that are due."""
         manifest, log = self._manifest, self._replica.log

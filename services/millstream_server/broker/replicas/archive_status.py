@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from msgspec import Struct
 
+from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.log_key import LogKey
 
 COPY_ADVICE = (
@@ -44,3 +45,6 @@ class ArchiveProgress:
         self.uploaded_segments = self.deleted_objects = self.failures = 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None
+        # ``Archiver.erase`` and ``Archiver.set_aside_lists``, likewise.
+        self.erase: Callable[[LogKey, ErasedOffsets], Awaitable[bool]] | None = None
+        self.set_aside_lists: Callable[[LogKey], Awaitable[list[str]]] | None = None

@@ -109,6 +109,12 @@ class Conversions:
         stored = stored * (end - first) // max(1, run.next_offset - run.first_offset)
         return Run(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)
 
+    def clear(self) -> None:
+        """Empty the cache."""
+        with self._lock:
+            self._kept.clear()
+            self.size_bytes = 0
+
     def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
         for frame, header in _batches(log, run):
             if header.is_kafka:

@@ -24,6 +24,9 @@ class SealedJobs(Protocol):
         """Return the job's result, which may be ``Failed``. Raises ServiceError if its worker has
         exited. The job can then be retried."""
 
+    def restart(self) -> None:
+        """Discard the records that the workers have in memory."""
+
     async def close(self) -> None:
         """Stop all jobs."""
 

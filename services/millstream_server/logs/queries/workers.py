@@ -22,6 +22,11 @@ class Workers:
         pool = self._alerts if task.request.is_urgent else self._searches
         return pb.ScanResult.FromString(await pool.submit(task.SerializeToString()))
 
+    def restart(self) -> None:
+        """Discard the records that the processes have in memory."""
+        self._searches.restart()
+        self._alerts.restart()
+
     async def close(self) -> None:
         """End the processes."""
         await self._searches.close()

@@ -100,6 +100,9 @@ class WorkerPool:
         self._serving: set[asyncio.Task[None]] = set()
         self._unfinished = 0
         self._is_closed = False
+        # The serving tasks that wait for work, and those that must end their process.
+        self._waiting: dict[object, asyncio.Timeout] = {}
+        self._outdated: set[object] = set()
 
     async def submit(self, task: bytes) -> bytes:
         """Run a task on a worker. Raises ServiceError."""
@@ -111,6 +114,13 @@ class WorkerPool:
         while len(self._serving) < min(self._count, self._unfinished):
             self._serving.add(asyncio.create_task(self._serve(), name=f"{self._name}-worker"))
         return await result
+
+    def restart(self) -> None:
+        """End each process after its current task, which discards the records in its memory."""
+        self._outdated = set(self._serving)
+        for timeout in self._waiting.values():
+            if not timeout.expired():
+                timeout.reschedule(0)
 
     async def close(self) -> None:
         """End the processes. Tasks that have not finished fail."""
@@ -132,6 +142,10 @@ class WorkerPool:
                     self._unfinished -= 1
                     _fail(item[1], _stopping())
                 del item  # An idle worker must not keep its last task and result in memory.
+                if worker is not None and asyncio.current_task() in self._outdated:
+                    self._outdated.remove(asyncio.current_task())
+                    await worker.close()
+                    worker = None
         finally:
             self._serving.discard(asyncio.current_task())
             if worker is not None:
@@ -140,10 +154,13 @@ class WorkerPool:
     async def _next(self) -> tuple[bytes, asyncio.Future[bytes]] | None:
         """Return the next task, or None if there was none for a long time."""
         try:
-            async with asyncio.timeout(self._idle_s):
+            async with asyncio.timeout(self._idle_s) as timeout:
+                self._waiting[asyncio.current_task()] = timeout
                 return await self._queue.get()
         except TimeoutError:
             return None if self._queue.empty() else self._queue.get_nowait()
+        finally:
+            del self._waiting[asyncio.current_task()]
 
     async def _run_on(
         self, worker: _Worker | None, task: bytes, result: asyncio.Future[bytes]

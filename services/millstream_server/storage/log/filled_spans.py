@@ -129,6 +129,12 @@ class FilledSpans:
             for key in self._ends.keys() - {span.key for span in self._spans}:
                 del self._ends[key]
 
+    def clear(self) -> None:
+        """Evict all spans."""
+        with self._lock:
+            for span in list(self._spans):
+                self._drop(span)
+
     def _use(self, span: FilledSpan) -> None:
         self._spans[span] = True
         self._spans.move_to_end(span)

@@ -12,6 +12,7 @@ from typing import NamedTuple, NoReturn
 
 from msgspec import Struct
 
+from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.compaction.compaction import Replacement
 from millstream_server.storage.log.append_times import AppendTimes
@@ -19,6 +20,7 @@ from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
 from millstream_server.storage.log.log_writer import LogWriter
+from millstream_server.storage.log.segment_trim import has_records_below
 from millstream_server.storage.model.errors import (
     LogChangedError,
     OffsetOutOfRangeError,
@@ -33,8 +35,11 @@ from millstream_server.storage.model.seal_plan import (
     count_final,
 )
 from millstream_server.storage.sealed.jobs import (
+    EraseJob,
     Failed,
     FailureKind,
+    FindErasedJob,
+    FoundErased,
     PlainSource,
     Result,
     RewriteJob,
@@ -82,6 +87,8 @@ class SealPlan(Struct, frozen=True):
     start_offset: int
     stable_offset: int
     planned_ms: int
+    # The records to remove, if the plan is part of an erasure. A plain segment then stays plain.
+    erased: ErasedOffsets | None = None
 
     @property
     def record_bytes(self) -> int:
@@ -102,14 +109,14 @@ class Rewrite(Struct, frozen=True):
     """A plan that has begun, and the job for its worker."""
 
     plan: SealPlan
-    job: RewriteJob | UnsealJob
+    job: RewriteJob | UnsealJob | EraseJob
     # The name of the new segment, without the size of its records.
     name: SegmentName
 
     @property
     def temporary_paths(self) -> tuple[str, ...]:
         """The files that the worker writes, starting with the segment file or the outline."""
-        if isinstance(self.job, UnsealJob):
+        if not isinstance(self.job, RewriteJob):
             return (self.job.target_path,)
         return self.job.target.outline, self.job.target.parquet, self.job.target.index
 
@@ -277,12 +284,41 @@ class LogSealer:
         except (OffsetOutOfRangeError, SegmentReplacedError):
             raise LogChangedError("a segment was removed while it was being rewritten") from None
 
+    # -- erasures ---------------------------------------------------------------------------------
+    def find_erased(self, segment: Segment, erased: ErasedOffsets) -> FindErasedJob:
+        """Return the job that looks for erased records in a rolled segment. This does no I/O."""
+        source = _source(segment)
+        return FindErasedJob(source, erased.overlapping(source.base_offset, source.end_offset))
+
+    def plan_erasure(
+        self,
+        segment: Segment,
+        generation: int,
+        erased: ErasedOffsets,
+        found: Result | None,
+        now_ms: int,
+    ) -> SealPlan | None:
+        """Plan the rewrite of a rolled segment if it has erased, deleted or truncated records.
+        ``found`` is the result of ``find_erased``, or None if that job had no offsets."""
+        files, start_offset = self._files, self._files.start_offset
+        files.check()
+        erased = erased if found == FoundErased(True) else ErasedOffsets()
+        plan = SealPlan(RewriteKind.TRIM, (segment,), generation, start_offset, 0, now_ms, erased)
+        if isinstance(found, Failed):
+            self._raise_failure(plan, found)
+        with self._reading(segment, generation):
+            if not erased and not _has_hidden_records(segment, start_offset):
+                return None
+        if files.recovery_point < segment.tail.next_offset:
+            raise StorageError("the segment is not checkpointed yet; check the free disk space")
+        return plan
+
     # -- rewriting --------------------------------------------------------------------------------
     def begin(self, plan: SealPlan) -> Rewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
         files.check()
-        self._remove_abandoned_files()
+        self.remove_abandoned_files()
         seal_id = files.directory.random.randbytes(SEAL_ID_BYTES).hex()
         base, end = segments[0].base_offset, segments[-1].tail.next_offset
         name = SegmentName(base, end, 1 + max(segment.name.round for segment in segments))
@@ -293,6 +329,9 @@ class LogSealer:
         sources = tuple(map(_source, segments))
         if plan.kind is RewriteKind.UNSEAL and isinstance(sources[0], SealedSource):
             return Rewrite(plan, UnsealJob(sources[0], target(LOG_SUFFIX)), name)
+        if plan.erased is not None and isinstance(sources[0], PlainSource):
+            copy = EraseJob(sources[0], target(LOG_SUFFIX), plan.start_offset, plan.erased)
+            return Rewrite(plan, copy, name)
         job = RewriteJob(
             sources,
             SealedPaths(*map(target, (OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX))),
@@ -301,11 +340,12 @@ class LogSealer:
             tuple(files.aborted.between(base, end)),
             plan.start_offset,
             self._superseded_producers(end, plan.stable_offset),
+            erased=plan.erased or ErasedOffsets(),
         )
         return Rewrite(plan, job, name._replace(seal_id=seal_id))
 
-    def _remove_abandoned_files(self) -> None:
-        """The worker of a killed broker may have created files after recovery had cleaned up."""
+    def remove_abandoned_files(self) -> None:
+        """Remove the files that a killed broker's worker created after recovery had cleaned up."""
         folder = self._files.path
         with suppress(OSError):  # The next start removes the files.
             names = self._files.directory.files.list_directory(folder)
@@ -390,6 +430,12 @@ class LogSealer:
     def discard(self, rewrite: Rewrite) -> None:
         """Remove the files of a rewrite, unless they have become part of the log. Never raises."""
         self._cleaner.discard(rewrite.temporary_paths)
+
+
+def _has_hidden_records(segment: Segment, start_offset: int) -> bool:
+    if isinstance(segment, SealedSegment):
+        return segment.is_truncated or segment.has_records_below(start_offset)
+    return segment.base_offset < start_offset and has_records_below(segment, start_offset)
 
 
 def _source(segment: Segment) -> Source:

@@ -31,6 +31,13 @@ class RecentBatches:
             of_log.pop(batch.base_offset, None)
             self._bytes_left += len(batch.frame) + _OVERHEAD_BYTES
 
+    def clear(self) -> None:
+        """Drop all batches."""
+        for of_log, batch in self._kept:
+            of_log.clear()
+            self._bytes_left += len(batch.frame) + _OVERHEAD_BYTES
+        self._kept.clear()
+
 
 def join_recent(
     of_log: BatchesByOffset, offset: int, bytes_max: int, end_offset: int

@@ -6,7 +6,7 @@ truncated in steps, and the caller of ``free_some`` pauses between the steps.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from threading import Lock
 
 from millstream_server.runtime.system.interfaces import Clock, Files
@@ -44,6 +44,12 @@ class Trash:
                 self._kept.extend((until_ms, path) for path in paths)
             else:
                 self._due.extend(paths)
+
+    def take_now(self, paths: Collection[str]) -> None:
+        """Queue paths for removal, even if they were to be kept for some time."""
+        with self._lock:
+            self._kept = deque(kept for kept in self._kept if kept[1] not in paths)
+            self._due.extend([path for path in paths if path not in self._due])
 
     @property
     def has_due(self) -> bool:

@@ -1,5 +1,6 @@
 """A worker process exits when it is idle, and when its broker dies."""
 
+import asyncio
 import socket
 import subprocess
 import sys
@@ -40,3 +41,18 @@ def test_a_worker_abandons_its_task_when_the_broker_dies() -> None:
         assert worker.wait(LIMIT_S) == 0
     finally:
         worker.kill()
+
+
+async def test_a_restart_ends_idle_and_busy_workers_without_failing_a_task(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "sleeper.py").write_text(WORKER)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    pool = WorkerPool("test", "sleeper", 1, niceness=0)
+    busy = asyncio.create_task(pool.submit(b"0"))
+    await asyncio.sleep(0)
+    pool.restart()
+    assert int(await busy) != (idle := int(await pool.submit(b"0")))
+    pool.restart()
+    await until(lambda: not Path(f"/proc/{idle}").exists())
+    await pool.close()

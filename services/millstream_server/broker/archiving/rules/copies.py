@@ -67,6 +67,14 @@ class Copies:
         copies = (w for w in self._watched.values() if w.is_copy and not self._is_stale(w))
         return min((watched.presence.address for watched in copies), default="")
 
+    def are_quiet_for(self, duration_ms: int) -> bool:
+        """Return True if no presence that may belong to a copy has appeared or changed lately."""
+        suspects = (watched for watched in self._watched.values() if watched.is_suspect)
+        return all(
+            self._is_stale(watched) or self._now_ms - watched.changed_ms >= duration_ms
+            for watched in suspects
+        )
+
     def allow_deletion(self, *, at_once: bool = False) -> bool:
         """Return True if a whole grace period has shown no running copy, or with ``at_once``, if
         none is known."""

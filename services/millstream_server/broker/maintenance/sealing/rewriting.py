@@ -38,6 +38,8 @@ class Rewriting:
     def __init__(self, context: BrokerContext, thread: Executor) -> None:
         self._context = context
         self._thread = thread
+        # Sealing and erasures take turns, because a rewrite removes the files of the one before.
+        self.turn = asyncio.Lock()
         # The logs whose latest job was stopped for lack of space.
         self._underestimated: WeakSet[Log] = WeakSet()
         # The first source and the growth of a discarded result, so that its job is not repeated.
@@ -50,6 +52,13 @@ class Rewriting:
     async def rewrite(self, log: Log, plan: SealPlan) -> bool:
         """Write the planned segment, and swap it in. Return False if the log has changed meanwhile.
         If this is cancelled, the next start of the broker removes the unfinished files."""
+        async with self.turn:
+            if not set(plan.segments).issubset(log.segments.all):
+                return False
+            return await self.rewrite_in_turn(log, plan)
+
+    async def rewrite_in_turn(self, log: Log, plan: SealPlan) -> bool:
+        """Like ``rewrite``, for a caller that holds ``turn``."""
         disk = self._context.disk
         total_bytes, free_bytes = await disk.read_usage(self._thread)
         shrinks = plan.kind is RewriteKind.SEAL and log not in self._underestimated
