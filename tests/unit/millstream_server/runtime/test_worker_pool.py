@@ -52,7 +52,8 @@ async def test_a_restart_ends_idle_and_busy_workers_without_failing_a_task(
     busy = asyncio.create_task(pool.submit(b"0"))
     await asyncio.sleep(0)
     pool.restart()
-    assert int(await busy) != (idle := int(await pool.submit(b"0")))
+    first, idle = int(await busy), int(await pool.submit(b"0"))
+    assert first != idle
     pool.restart()
     await until(lambda: not Path(f"/proc/{idle}").exists())
     await pool.close()

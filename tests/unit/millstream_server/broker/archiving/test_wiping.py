@@ -4,7 +4,6 @@ import io
 import json
 import shutil
 from contextlib import suppress
-from pathlib import Path
 
 import pyarrow.parquet as pq
 import pytest
@@ -82,14 +81,14 @@ async def test_a_record_leaves_the_active_segment_and_the_log_continues(brokers,
 
 async def test_a_pass_removes_leftovers_and_only_the_topics_set_aside_folders(brokers, node):
     log = node.replica("plain").log
-    damaged, other = f"{log.path}.0.damaged", Path(f"{brokers.log.path}.0.damaged")
-    other.mkdir()
+    damaged, other = f"{log.path}.0.damaged", f"{brokers.log.path}.0.damaged"
+    brokers.disk.make_directory(other)
     for folder in (damaged, f"{log.path}.0.deleted", f"{node.app.path}/archive-cache"):
         shutil.copytree(log.path, folder)
     shutil.copy(log.segments.active.store.path, f"{log.path}/sealing-0123.log.tmp")
     assert await wiper_of(node).set_aside_folders({log.key.topic_id}) == [damaged]
     await wipe(node, "plain", 1)
-    assert (places(brokers, "hunter2"), other.exists()) == ([], True)
+    assert (places(brokers, "hunter2"), brokers.disk.exists(other)) == ([], True)
 
 
 async def test_a_pass_whose_worker_dies_fails_and_can_be_retried(brokers, node):
