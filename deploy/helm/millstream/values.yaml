@@ -70,6 +70,14 @@ archive:
   # For file://, the PersistentVolumeClaim that the brokers mount at FOLDER. Several brokers need ReadWriteMany.
   existingClaim: ""
 
+# Create the cluster from a backup. A cluster that is not empty ignores these values.
+restore:
+  # The URL of the backup, or the original's archive.url. It is read with the endpoint, region and Secret under `archive`.
+  # For file://, mount the folder with archive.existingClaim or extraVolumeMounts.
+  from: ""
+  # The backup to restore, if the URL has several.
+  backup: ""
+
 kafka:
   # Open port 9093 of brokers and coordinators for Kafka clients.
   enabled: false

@@ -43,13 +43,26 @@ def test_only_brokers_mount_the_claim_at_the_folder_of_the_url():
     assert "archive" not in str(pods)
 
 
+def test_a_restore_waits_for_all_brokers_and_gives_the_controller_the_keys():
+    values = "shape=separate,restore.from=s3://logs/a,archive.existingSecret=keys"
+    objects = render_chart("--set", values)
+    maps = {item["metadata"]["name"]: item["data"] for item in objects if "data" in item}
+    assert maps["millstream"]["MILLSTREAM_RESTORE__FROM"] == "s3://logs/a"
+    assert maps["millstream"]["MILLSTREAM_RESTORE__BROKERS"] == "3"
+    pods = pods_of(objects)
+    assert {role for role in pods if "'keys'" in str(pods[role])} == {"broker", "metadata"}
+
+
 def test_the_values_of_a_chart_without_an_archive_can_be_reused():
-    assert pods_of(render_chart("--set", "archive=null")) == pods_of(render_chart())
+    assert pods_of(render_chart("--set", "archive=null,restore=null")) == pods_of(render_chart())
 
 
 @pytest.mark.parametrize(
     ("values", "message"),
     [
+        ("restore.from=s3://key:Hunter2@logs", "restore.from must be"),
+        ("restore.from=file:///backup", "a volume that all nodes share"),
+        ("restore.backup=a", "no effect without restore.from"),
         ("archive.region=eu-west-1", "no effect without archive.url"),
         ("archive.url=s3://key:Hunter2@logs", "credentials in archive.existingSecret"),
         ("archive.url=s3://logs,archive.endpoint=http://a:Hunter2@b", "without credentials"),

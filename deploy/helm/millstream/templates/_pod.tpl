@@ -52,7 +52,7 @@ envFrom:
       name: {{ $name }}
   - configMapRef:
       name: {{ $name }}-identity
-  {{- with and (has "broker" $workload.roles) ($values.archive).existingSecret }}
+  {{- with and (include "millstream.readsArchive" (list $root $workload.roles)) ($values.archive).existingSecret }}
   - secretRef:
       name: {{ quote . }}
   {{- end }}
@@ -81,7 +81,7 @@ securityContext:
 volumeMounts:
   - name: data
     mountPath: /var/lib/millstream
-  {{- if and (has "broker" $workload.roles) ($values.archive).existingClaim }}
+  {{- if and (include "millstream.readsArchive" (list $root $workload.roles)) ($values.archive).existingClaim }}
   - name: archive
     mountPath: {{ include "millstream.archiveFolder" $root | quote }}
   {{- end }}

@@ -31,6 +31,9 @@
 {{- range $name, $value := pick (.Values.archive | default dict) "url" "endpoint" "region" -}}
   {{- if $value }}{{ $_ := set $settings (print "archive." $name) $value }}{{ end -}}
 {{- end -}}
+{{- with (.Values.restore).from -}}
+  {{- $_ := merge $settings (dict "restore.from" . "restore.backup" ($.Values.restore.backup | default "") "restore.brokers" $brokers.replicas) -}}
+{{- end -}}
 {{- include "millstream.variables" (mergeOverwrite $settings .Values.settings) -}}
 {{- end -}}
 

@@ -28,6 +28,7 @@ The shape combined needs at least three pods, but node.replicas is {{ $first.rep
   "^kafka\\.(advertised\\.)?listener$" "kafka and external"
   "^syslog\\.((tls\\.)?listener|user)$" "syslog"
   "^archive\\.(url|endpoint|region)$" "archive"
+  "^restore\\.(from|backup)$" "restore"
   "^console\\." "console"
   "^tls\\.(.*\\.file|client\\.auth|enable)$" "tls"
   "^(authentication\\.mode|authorization\\.mode|super\\.users|admin\\.token\\.file|cluster\\.secret\\.file|plaintext\\.credentials\\.allow)$" "auth"

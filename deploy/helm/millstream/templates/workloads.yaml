@@ -132,7 +132,7 @@ spec:
       {{- range include "millstream.secretVolumes" $both | fromYamlArray }}
       {{- $volumes = append $volumes (omit . "mountPath") }}
       {{- end }}
-      {{- with and (has "broker" .roles) ($.Values.archive).existingClaim }}
+      {{- with and (include "millstream.readsArchive" (list $ .roles)) ($.Values.archive).existingClaim }}
       {{- $volumes = append $volumes (dict "name" "archive" "persistentVolumeClaim" (dict "claimName" .)) }}
       {{- end }}
       {{- with concat $volumes $.Values.extraVolumes }}
