@@ -89,9 +89,12 @@ def _commit(builder: ImageBuilder, commit: pb.BackupCommit) -> None:
 
 
 def _note_destination(builder: ImageBuilder, destination: pb.BackupDestination) -> None:
-    known = {**builder.backups.destinations, destination.url: destination}
-    if len(known) > DESTINATIONS_MAX:
+    known = dict(builder.backups.destinations)
+    destination.backup_id = next(iter(known.values()), destination).backup_id
+    if destination.url not in known and len(known) >= DESTINATIONS_MAX:
         del known[min(known, key=lambda url: (known[url].cut_ms, url))]
+    if destination.cut_ms or destination.url not in known:
+        known[destination.url] = destination
     builder.backups = replace(builder.backups, destinations=known)
 
 

@@ -255,10 +255,10 @@ def create_restored_topic(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
     topic_id = body.attachment.topic_id
-    if topic_id in image.topics:
+    if image.topic_ids.get(body.name) == topic_id:
         return Decision(pb.ExecuteResponse())
     if not image.backups.is_importing:
-        _refuse_reserved(image, body.name)
+        check_restorable(image, body)
     factor = min(body.replication_factor, _broker_count(image)) or 1
     configs = dict(as_set(body.configs))
     command = _addition(image, body.name, topic_id, body.partition_count, factor, configs, defaults)
@@ -268,6 +268,28 @@ def create_restored_topic(
     creation, *moves = _creation(image, command)
     attachment = command_pb.MetadataCommand(attach_sources=body.attachment)
     return Decision(pb.ExecuteResponse(), (creation, attachment, *moves))
+
+
+def check_restorable(image: Image, body: pb.CreateRestoredTopic) -> None:
+    """Raise ServiceError unless a running cluster can restore a topic."""
+    check_topic_name(body.name)
+    _refuse_reserved(image, body.name)
+    if body.name in image.topic_ids:
+        raise ServiceError(
+            Reason.TOPIC_ALREADY_EXISTS,
+            f"topic {body.name} exists already: choose another name with --as",
+        )
+    source = body.attachment.shared
+    if body.attachment.topic_id in (source.source_topic_id, *image.topics):
+        raise ServiceError(Reason.INVALID_REQUEST, "a restored topic needs a new id")
+    for erasure in image.backups.erasures.values():
+        is_applied = erasure.erasure_id in body.applied_erasure_ids
+        if source.source_topic_id in erasure.topic_ids and not is_applied:
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the backup may still have the records of erasure {erasure.number}: "
+                f"run `millstream backup {source.url}` first, which removes them",
+            )
 
 
 def _name_in_use(feature: str, name: str) -> ServiceError:

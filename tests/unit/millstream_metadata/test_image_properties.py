@@ -149,6 +149,8 @@ COMMANDS = {
         ),
     ),
     "forget_deleted_topics": built(pb.ForgetDeletedTopics, topic_ids=st.lists(TOPICS, max_size=2)),
+    "change_backups": ID16.map(lambda key: {"erasure": {"erasure_id": key}}),
+    "attach_sources": TOPICS.map(lambda key: {"topic_id": key, "sources": [{}]}),
     "take_producer_id": built(pb.TakeProducerId),
     "open_session": built(pb.OpenSession),
     "expire_sessions": built(

@@ -221,22 +221,26 @@ class BackupDestination(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     CUT_MS_FIELD_NUMBER: _builtins.int
     ERASURE_FIELD_NUMBER: _builtins.int
+    BACKUP_ID_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """Its URL, without credentials."""
     cut_ms: _builtins.int
-    """Time of its last cut, milliseconds since 1970 UTC."""
+    """Time of its last cut, milliseconds since 1970 UTC. Zero: its first backup has only begun."""
     erasure: _builtins.int
     """Number of the last erasure that it has applied."""
+    backup_id: _builtins.str
+    """The random id of the cluster's root in all its separate backups. The first id wins."""
     def __init__(
         self,
         *,
         url: _builtins.str = ...,
         cut_ms: _builtins.int = ...,
         erasure: _builtins.int = ...,
+        backup_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_ms", b"cut_ms", "erasure", b"erasure", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_id", b"backup_id", "cut_ms", b"cut_ms", "erasure", b"erasure", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1437,6 +1437,7 @@ class CreateRestoredTopic(_message.Message):
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     REPLICATION_FACTOR_FIELD_NUMBER: _builtins.int
     ATTACHMENT_FIELD_NUMBER: _builtins.int
+    APPLIED_ERASURE_IDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     internal: _builtins.bool
@@ -1453,6 +1454,10 @@ class CreateRestoredTopic(_message.Message):
     def attachment(self) -> _backup_metadata_pb2.AttachSources:
         """The topic's id and sources."""
 
+    @_builtins.property
+    def applied_erasure_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The erasures that the backup has applied. Any other erasure of the original topic makes a running cluster reject the request."""
+
     def __init__(
         self,
         *,
@@ -1462,10 +1467,11 @@ class CreateRestoredTopic(_message.Message):
         partition_count: _builtins.int = ...,
         replication_factor: _builtins.int = ...,
         attachment: _backup_metadata_pb2.AttachSources | None = ...,
+        applied_erasure_ids: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attachment", b"attachment", "configs", b"configs", "internal", b"internal", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_erasure_ids", b"applied_erasure_ids", "attachment", b"attachment", "configs", b"configs", "internal", b"internal", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

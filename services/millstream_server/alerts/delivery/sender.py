@@ -71,6 +71,10 @@ class Sender:
         wall_ms: int,
         may_send: Callable[[], bool],
     ) -> Failure | None:
+        if not destination.url:
+            return Failure(
+                "backups omit its URL: enter it again with `millstream alert destination create`"
+            )
         url, headers = destination.url, {"Content-Type": "application/json"}
         if destination.kind == "alertmanager":
             url, body = alertmanager.endpoint(url), alertmanager.body(notifications, wall_ms)

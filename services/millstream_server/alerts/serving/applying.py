@@ -80,10 +80,10 @@ class ApplyPlan:
             raise invalid("the kind must be webhook, slack or alertmanager")
         name = requested.name or self._name_for(requested)
         old = self._destinations.get(name)
-        if old and requested.name and self._request.create_only:
+        if old and old.url and requested.name and self._request.create_only:
             raise ServiceError(Reason.RESOURCE_ALREADY_EXISTS, "it already exists")
         new = Destination(name, requested.kind, requested.url or (old.url if old else ""))
-        if not new.url:
+        if not new.url and new != old:
             raise invalid("a new destination needs a URL")
         if new == old:
             return pb.AlertChange(name=name, action=pb.ALERT_ACTION_UNCHANGED)

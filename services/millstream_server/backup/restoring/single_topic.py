@@ -1,0 +1,91 @@
+"""Plans the restore of one topic into a running cluster."""
+
+from collections.abc import AsyncIterator
+
+from millstream_metadata.default_retention import as_topic_configs
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
+from millstream_server.backup.format.manifest import Gap
+from millstream_server.backup.format.point import Point, TopicBackup
+from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.restoring.topics import (
+    Restore,
+    creation_of,
+    exported_image,
+    retention_changes,
+)
+from millstream_server.runtime.text.time_formats import format_timestamp
+
+_UNLIMITED = {"retention.ms": "-1", "retention.bytes": "-1"}
+
+
+def find_topic(point: Point, name_or_id: str) -> TopicBackup:
+    """Return the only topic with this name or id. Raises ServiceError."""
+    found = [topic for topic in point.topics if name_or_id in (topic.name, topic.topic_id)]
+    if not found:
+        raise ServiceError(
+            Reason.UNKNOWN_RESOURCE,
+            f"the backup of {format_timestamp(point.cut_ms)} has no topic {name_or_id[:250]!r}; "
+            "it keeps deleted topics for backup.retention.ms",
+        )
+    if len(found) > 1:
+        choices = ", ".join(
+            f"{topic.topic_id} (deleted before {format_timestamp(topic.deleted_ms)})"
+            if topic.deleted_ms
+            else f"{topic.topic_id} (the newest)"
+            for topic in found
+        )
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"the backup has several topics named {name_or_id}; pass one of their ids instead, "
+            f"with --as: {choices}",
+        )
+    return found[0]
+
+
+def plan_creation(
+    image: Image, restore: Restore, backup: TopicBackup
+) -> tuple[CreateRestoredTopic, dict[str, str]]:
+    """Return the request that creates the topic, and the settings that differ from the
+    original's. Raises ServiceError."""
+    original = exported_image(restore.point.metadata)
+    (topic,) = exported_image(backup.settings).topics.values()
+    if topic.internal:
+        raise ServiceError(
+            Reason.INTERNAL_TOPIC, f"{topic.name} is restored only with the whole cluster"
+        )
+    defaults = as_topic_configs(original.retention.remembered)
+    # A broker's default may be lower than the one under which the records were kept.
+    own_defaults = as_topic_configs(image.retention.applied())
+    changes = {
+        name: value
+        for name, value in defaults.items()
+        if name not in topic.configs and value != own_defaults.get(name)
+    }
+    age_ms = restore.time_ms - (backup.deleted_ms or restore.point.cut_ms)
+    changes |= retention_changes(topic, defaults, age_ms)
+    if any(item.start_offset < item.log_start_offset for item in backup.partitions):
+        changes = _UNLIMITED  # Retention may be what deleted these records.
+    creation = creation_of(restore, topic, backup, changes, includes_trimmed=True)
+    applied = min((item.erasure for item in backup.partitions), default=0)
+    creation.applied_erasure_ids.extend(
+        erasure.erasure_id
+        for erasure in original.backups.erasures.values()
+        if erasure.number <= applied
+    )
+    return creation, changes
+
+
+async def gaps_of(loader: BackupLoader, root: str, backup: TopicBackup) -> AsyncIterator[str]:
+    """Describe the records that no backup has seen. Raises StoreError."""
+    for item in backup.partitions:
+        if item.start_offset < item.log_start_offset:
+            folder = backup.folder(root, item.partition)
+            manifest = await loader.manifest(folder, item.manifest)
+            async for entry in loader.entries(folder, manifest, 0, item.log_start_offset):
+                if isinstance(entry, Gap):
+                    yield (
+                        f"partition {item.partition} lacks the offsets {entry.base_offset} to "
+                        f"{entry.end_offset - 1}, which were deleted before a backup saw them"
+                    )
