@@ -3,8 +3,16 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Protocol
 
+import google_crc32c
+
 from millstream_server.archive.loader import ManifestLoader, between, decoding
-from millstream_server.archive.manifests.format import ObjectRef, PageRef, Span, decode_aborted
+from millstream_server.archive.manifests.format import (
+    CorruptManifestError,
+    ObjectRef,
+    PageRef,
+    Span,
+    decode_aborted,
+)
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.chunks import decode_chunk
@@ -21,6 +29,8 @@ from millstream_server.storage.checkpoints.producer_snapshot import decode_snaps
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.snapshot import Snapshot
 
+_DOWNLOAD_BYTES = 4 * 1024 * 1024
+
 
 class Offload(Protocol):
     """Runs a blocking job outside of the event loop."""
@@ -35,6 +45,7 @@ class BackupLoader:
     def __init__(self, store: ObjectStore, bytes_max: int = 4 * 1024 * 1024) -> None:
         self.store = store
         self._documents = ManifestLoader(store, bytes_max)
+        self.archive_head = self._documents.head
 
     async def manifest(self, folder: PartitionFolder, ref: ObjectRef) -> Manifest:
         """Return a partition's manifest."""
@@ -74,6 +85,18 @@ class BackupLoader:
         data = await self.store.get_range(key, 0, chunk.data.size_bytes)
         with decoding(self.store, key):
             return await offload(lambda: decode_chunk(chunk, bytes(data)))
+
+    async def content(self, folder: PartitionFolder, ref: ObjectRef) -> AsyncIterator[bytes]:
+        """Yield a large object in parts. Its checksum is verified after the last part."""
+        key, crc32c = folder.key(ref.name), 0
+        for position in range(0, ref.size_bytes, _DOWNLOAD_BYTES):
+            length = min(_DOWNLOAD_BYTES, ref.size_bytes - position)
+            data = bytes(await self.store.get_range(key, position, length))
+            crc32c = google_crc32c.extend(crc32c, data)
+            yield data
+        with decoding(self.store, key):
+            if crc32c != ref.crc32c:
+                raise CorruptManifestError("its checksum does not match")
 
     async def aborted(
         self, folder: PartitionFolder, entry: Entry

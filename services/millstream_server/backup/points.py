@@ -76,22 +76,28 @@ async def newest_point(store: ObjectStore, root: str) -> Point | None:
 async def find_backup(store: ObjectStore, choice: str = "") -> FoundBackup:
     """Return the only backup in a store. ``choice`` selects a root, or either half of one. Raises
     NoSingleBackupError."""
-    found = []
-    for cluster in await store.folders(""):
-        for name in await store.folders(cluster):
-            if point := await newest_point(store, f"{cluster}/{name}"):
-                found.append(FoundBackup(f"{cluster}/{name}", point))
-    if not found:
+    roots = [
+        f"{cluster}/{name}"
+        for cluster in await store.folders("")
+        for name in await store.folders(cluster)
+    ]
+    chosen = await _found(store, [at for at in roots if choice in ("", at, *at.split("/"))])
+    if not (found := chosen or await _found(store, roots)):
         raise NoSingleBackupError(
             f"{store.url} has no backup; use the URL that was given to `millstream backup`, "
             "or the cluster's archive.url"
         )
-    chosen = [each for each in found if choice in ("", each.root, *each.root.split("/"))]
     if len(chosen) != 1:
         problem = "several backups" if chosen else f"no backup {choice}"
-        choices = ", ".join(map(_describe, chosen or found))
+        choices = ", ".join(map(_describe, found))
         raise NoSingleBackupError(f"{store.url} has {problem}; choose with --backup: {choices}")
     return chosen[0]
+
+
+async def _found(store: ObjectStore, roots: list[str]) -> list[FoundBackup]:
+    return [
+        FoundBackup(root, point) for root in roots if (point := await newest_point(store, root))
+    ]
 
 
 def _describe(found: FoundBackup) -> str:

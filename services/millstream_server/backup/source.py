@@ -1,7 +1,7 @@
 """The log that the copier reads: a leader's own, or a leader's over the network."""
 
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -58,12 +58,3 @@ class LogSource(Protocol):
         self, offsets: range, store: ObjectStore, folder: PartitionFolder, stem: Stem
     ) -> ArchivedSegment | None:
         """Upload a sealed segment's files as they are. Return None if it has been replaced."""
-
-
-class ErasedRange(NamedTuple):
-    """Consecutive records that an erasure removes, if they have this leader epoch."""
-
-    number: int
-    leader_epoch: int
-    start_offset: int
-    end_offset: int

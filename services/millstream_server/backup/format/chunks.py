@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from millstream.record import BatchHeader, decompress, parse_header
+from millstream.record import BatchHeader, CorruptBatchError, decompress, parse_header, verify_batch
 from millstream.record.batch import iterate_frames
 from millstream.record.compression import ZSTD, DecompressionError
 from millstream_server.archive.manifests.format import CorruptManifestError
@@ -23,3 +23,15 @@ def batches_in(framed: bytes) -> Iterator[tuple[bytes, BatchHeader]]:
     for frame in iterate_frames(framed):
         batch = framed[frame.batch_start : frame.end]
         yield batch, parse_header(batch)
+
+
+def verify_batches(chunk: Chunk, framed: bytes) -> None:
+    """Raise CorruptBatchError unless intact batches cover exactly the offsets of a chunk."""
+    offset = chunk.base_offset
+    for batch, header in batches_in(framed):
+        verify_batch(batch, header)
+        if header.base_offset != offset:
+            raise CorruptBatchError(f"it lacks the batch at offset {offset}")
+        offset = header.next_offset
+    if offset != chunk.end_offset:
+        raise CorruptBatchError(f"it ends at offset {offset} instead of {chunk.end_offset}")

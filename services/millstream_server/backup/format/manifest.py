@@ -108,10 +108,6 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
     erasure: int = 0
     # When the records below ``log_start_offset`` were deleted, ascending.
     trims: tuple[Trim, ...] = ()
-    # The head of the archive whose segments have replaced entries.
-    archive_head: str = ""
-    # When a compacted log was last copied as a whole. None for other logs.
-    recopied_ms: int | None = None
 
     @property
     def spans(self) -> list[PageRef | Entry]:

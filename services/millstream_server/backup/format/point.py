@@ -4,11 +4,12 @@ A restore reads a point without any reference to it, so the object begins with i
 ``{"crc32c": 123, "point": {…}}``.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 import google_crc32c
 from msgspec import Meta, Raw, Struct
+from msgspec.structs import replace
 
 from millstream_server.archive.manifests.format import (
     CorruptManifestError,
@@ -35,10 +36,14 @@ class PartitionBackup(Struct, frozen=True, kw_only=True, omit_defaults=True):
     append_timestamp_ms: int = 0
     has_open_transactions: bool = False
     erasure: int = 0
+    # The head of the archive whose segments have replaced entries.
     archive_head: str = ""
     # When the oldest records that can expire next were deleted from the log.
     trimmed_ms: int | None = None
+    # For a compacted log: when it was last copied as a whole, and the size of the batches from its
+    # log start offset on.
     recopied_ms: int | None = None
+    live_bytes: int = 0
     # If the partition missed this point's cut, the time of the last cut that included it.
     stale_since_ms: int | None = None
 
@@ -74,6 +79,19 @@ class Point(Document, frozen=True, kw_only=True):
         for topic in self.topics:
             for backup in topic.partitions:
                 yield topic.folder(root, backup.partition), backup
+
+
+def with_deleted_topics(
+    previous: Point | None, topics: Sequence[TopicBackup], now_ms: int, retention_ms: int
+) -> tuple[TopicBackup, ...]:
+    """Return ``topics``, and the other topics of the previous point that have not expired."""
+    listed = {topic.topic_id for topic in topics}
+    kept = list(topics)
+    for topic in previous.topics if previous else ():
+        deleted_ms = now_ms if topic.deleted_ms is None else topic.deleted_ms
+        if topic.topic_id not in listed and now_ms < deleted_ms + retention_ms:
+            kept.append(replace(topic, deleted_ms=deleted_ms))
+    return tuple(kept)
 
 
 class _Envelope(Document, frozen=True, kw_only=True):

@@ -1,0 +1,254 @@
+"""Writes the next version of a partition's manifest, for both kinds of backups."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import takewhile
+from random import Random
+
+import structlog
+from msgspec.structs import asdict, replace
+
+from millstream_server.archive.manifests.format import ArchivedSegment, PageRef, encode
+from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.copying.draft import Draft
+from millstream_server.backup.copying.objects import (
+    LOST,
+    LostEntriesError,
+    PartitionObjects,
+    offsets_of,
+    reading,
+)
+from millstream_server.backup.copying.plan import CopyPlan, joined_epochs
+from millstream_server.backup.copying.update import CompactedError, Update
+from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest
+from millstream_server.backup.format.names import MANIFEST
+from millstream_server.backup.format.point import PartitionBackup
+from millstream_server.backup.loader import BackupLoader, Offload
+from millstream_server.backup.source import LogSource
+from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.storage.model.epochs import EpochHistory
+
+_log = structlog.get_logger()
+
+#: Stores a sealed segment again under a new stem, without some records.
+Rewrite = Callable[
+    [PartitionFolder, ArchivedSegment, ErasedOffsets, Stem], Awaitable[ArchivedSegment]
+]
+
+
+class Copier:
+    """Copies partitions into one store. It deletes nothing, and keeps no state between copies."""
+
+    def __init__(
+        self, loader: BackupLoader, offload: Offload, random: Random, rewrite: Rewrite
+    ) -> None:
+        self._loader = loader
+        self._offload = offload
+        self._random = random
+        self._rewrite = rewrite
+
+    async def copy(
+        self,
+        folder: PartitionFolder,
+        previous: PartitionBackup | None,
+        source: LogSource | None,
+        plan: CopyPlan,
+    ) -> PartitionBackup:
+        """Store a manifest that ends at the source's end offset, and return the reference to it.
+
+        Without a source, this only applies erasures and expiry to ``previous``. Entries that turn
+        out to be lost are copied again. Raises StoreError, CorruptBatchError, and the errors of the
+        source and of the rewrite.
+        """
+        if previous and plan.is_current(folder, previous, source.state if source else None):
+            stale_since_ms = None if source else previous.stale_since_ms
+            erasure = plan.last_erasure(previous)
+            return replace(previous, erasure=erasure, stale_since_ms=stale_since_ms)
+        try:
+            old = await self._loader.manifest(folder, previous.manifest) if previous else None
+        except StoreError as error:
+            if source is None or error.cause not in LOST:
+                raise
+            _report_loss(folder, error)
+            previous = old = None
+        if old is None:
+            assert source is not None
+            start = min(source.state.log_start_offset, source.state.end_offset)
+            old = Manifest(start_offset=start, log_start_offset=start, end_offset=start)
+        objects = PartitionObjects(
+            self._loader, self._offload, self._random, folder, plan.sequence, plan.erased(folder)
+        )
+        lost: list[range] = []
+        while True:
+            try:
+                return await _Copy(objects, previous, old, plan).run(source, lost, self._rewrite)
+            except LostEntriesError as error:
+                is_deleted = error.offsets.stop <= old.log_start_offset
+                if error.offsets in lost or not (source or is_deleted):
+                    raise
+                _report_loss(folder, error)
+                lost.append(error.offsets)
+
+
+def _report_loss(folder: PartitionFolder, error: StoreError) -> None:
+    _log.warning(
+        "the backup has lost an object, so the records that the log still has are copied again",
+        topic=folder.topic,
+        partition=folder.partition,
+        reason=str(error),
+    )
+
+
+class _Copy:
+    """One attempt. The draft has the new entries, and ``_next`` the manifest's other fields."""
+
+    def __init__(
+        self,
+        objects: PartitionObjects,
+        previous: PartitionBackup | None,
+        old: Manifest,
+        plan: CopyPlan,
+    ) -> None:
+        self._objects = objects
+        self._previous = previous
+        self._old = old
+        self._plan = plan
+        self._draft = Draft(objects, old.spans)
+        self._next = replace(old, erasure=plan.last_erasure(previous))
+        self._archive_head = previous.archive_head if previous else ""
+        self._recopied_ms = previous.recopied_ms if previous else None
+        self._stale_since_ms = previous.stale_since_ms if previous else None
+
+    async def run(
+        self, source: LogSource | None, lost: Sequence[range], rewrite: Rewrite
+    ) -> PartitionBackup:
+        for offsets in lost:
+            await self._draft.remove(offsets)
+        await self._erase(rewrite)
+        if source is not None:
+            await self._update(source)
+        else:
+            await self._expire(can_refill=False)
+            for gap in self._draft.missing(range(self._next.start_offset, self._next.end_offset)):
+                await self._draft.put(Gap(base_offset=gap.start, end_offset=gap.stop))
+        await self._draft.write_pages(self._plan.limits)
+        return await self._store(self._manifest())
+
+    async def _erase(self, rewrite: Rewrite) -> None:
+        objects, old = self._objects, self._old
+        erased = self._plan.erased(objects.folder, self._previous.erasure if self._previous else 0)
+        affected = self._draft.entries(
+            range(old.end_offset), lambda span: erased.overlaps(span.base_offset, span.end_offset)
+        )
+        async for entry in affected:
+            if isinstance(entry, Chunk):
+                await self._draft.put(await objects.rewrite(entry, offsets_of(entry)))
+            elif isinstance(entry, ArchivedSegment):
+                with reading(entry):
+                    new = await rewrite(objects.folder, entry, erased, objects.new_stem())
+                await self._draft.put(new)
+                self._archive_head = ""
+
+    async def _update(self, source: LogSource) -> None:
+        old, state, archive = self._old, source.state, self._plan.archive
+        update = Update(self._draft, old, source, self._plan)
+        await update.truncate()
+        self._stale_since_ms = None
+        self._next = replace(
+            self._next,
+            start_offset=min(old.start_offset, update.kept_offset),
+            end_offset=state.end_offset,
+            epochs=joined_epochs(old.epochs, state.epochs, update.kept_offset),
+            producers=state.producers,
+            open_transactions=update.open_transactions,
+        )
+        self._move_log_start(update.log_start_offset)
+        await self._expire(can_refill=True)
+        start_offset = self._next.start_offset
+        if archive and (
+            archive.head != self._archive_head
+            or self._draft.missing(range(start_offset, archive.end_offset))
+        ):
+            is_shared = await update.share_archive(archive, start_offset)
+            self._archive_head = archive.head if is_shared else ""
+        await self._fill(update, source)
+        self._move_log_start(update.log_start_offset)
+        await self._draft.merge_chunks(self._plan.limits)
+
+    async def _fill(self, update: Update, source: LogSource) -> None:
+        plan, state, start_offset = self._plan, source.state, self._next.start_offset
+        if self._previous is None:
+            recopies = state.is_compacted
+        else:
+            recopies = plan.needs_recopy(self._previous, state)
+        if not recopies:
+            try:
+                await update.fill(start_offset, is_compacted=self._recopied_ms is not None)
+            except CompactedError:
+                recopies = True
+        if recopies:
+            await update.recopy(start_offset)
+            self._recopied_ms = plan.now_ms
+        if not state.is_compacted:
+            self._recopied_ms = None
+
+    def _move_log_start(self, offset: int) -> None:
+        if offset != self._next.log_start_offset:
+            earlier = [trim for trim in self._next.trims if trim.offset < offset]
+            trims = tuple(self._plan.with_trim(earlier, offset))
+            self._next = replace(self._next, log_start_offset=offset, trims=trims)
+
+    async def _expire(self, *, can_refill: bool) -> None:
+        """Remove the deleted records whose retention is over."""
+        manifest = self._next
+        expired = list(takewhile(lambda trim: self._plan.has_expired(trim.time_ms), manifest.trims))
+        if not expired:
+            return
+        offset, trims = (
+            max(expired[-1].offset, manifest.start_offset),
+            manifest.trims[len(expired) :],
+        )
+        entry = await self._draft.entry_around(offset)
+        # The rest of a sealed segment can be copied again only if the log still has all of it.
+        if isinstance(entry, ArchivedSegment) and (trims or not can_refill):
+            offset, trims = entry.base_offset, trims or manifest.trims[-1:]
+        await self._draft.remove(range(offset))
+        self._next = replace(manifest, start_offset=offset, trims=trims)
+
+    def _manifest(self) -> Manifest:
+        spans, manifest = self._draft.spans, self._next
+        epochs = EpochHistory(manifest.epochs)
+        epochs.truncate_end(manifest.end_offset)
+        epochs.truncate_start(manifest.start_offset)
+        assert not self._draft.missing(range(manifest.start_offset, manifest.end_offset))
+        pages = tuple(span for span in spans if isinstance(span, PageRef))
+        return replace(manifest, pages=pages, epochs=epochs.entries, **asdict(EntryPage.of(spans)))
+
+    async def _store(self, manifest: Manifest) -> PartitionBackup:
+        if self._previous and manifest == self._old:
+            ref = self._previous.manifest
+        else:
+            ref = await self._objects.put(MANIFEST, encode(manifest))
+        total, live_bytes = manifest.total, 0
+        if self._recopied_ms is not None:
+            live = range(manifest.log_start_offset, manifest.end_offset)
+            async for entry in self._draft.entries(live):
+                live_bytes += entry.record_bytes
+        return PartitionBackup(
+            partition=self._objects.folder.partition,
+            manifest=ref,
+            start_offset=manifest.start_offset,
+            log_start_offset=manifest.log_start_offset,
+            end_offset=manifest.end_offset,
+            last_epoch=manifest.epochs[-1].epoch if manifest.epochs else 0,
+            size_bytes=total.size_bytes,
+            record_bytes=total.record_bytes,
+            append_timestamp_ms=total.append_timestamp_ms,
+            has_open_transactions=bool(manifest.open_transactions),
+            erasure=manifest.erasure,
+            archive_head=self._archive_head,
+            trimmed_ms=manifest.trims[0].time_ms if manifest.trims else None,
+            recopied_ms=self._recopied_ms,
+            live_bytes=live_bytes,
+            stale_since_ms=self._stale_since_ms,
+        )

@@ -1,0 +1,140 @@
+"""Decides what a partition's backup needs, without I/O."""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from millstream_metadata.archive import ArchivePointer
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.backup.format.manifest import Manifest, OpenTransaction, Trim
+from millstream_server.backup.format.point import PartitionBackup
+from millstream_server.backup.source import LogState
+from millstream_server.erasure.offsets import ErasedOffsets, Erasure, erased_in
+from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot
+from millstream_server.storage.model.epochs import EpochHistory, EpochStart
+
+_TRIMS_PER_RETENTION = 64
+_RECOPY_INTERVAL_MS_MIN = 24 * 60 * 60 * 1000
+
+
+class Limits(Struct, frozen=True):
+    """The sizes of a backup's objects."""
+
+    # Of the batches, before compression.
+    chunk_bytes: int = 4 * 1024 * 1024
+    manifest_entries: int = 64
+    page_entries: int = 1024
+    # Fewer chunks than this are not merged.
+    merged_chunks: int = 8
+
+
+class CopyPlan(Struct, frozen=True, kw_only=True):
+    """The circumstances of one partition's copy."""
+
+    # Of the point that will refer to the result.
+    sequence: int
+    now_ms: int
+    # How long deleted records stay in the backup.
+    retention_ms: int
+    # All erasures of the cluster.
+    erasures: Sequence[Erasure] = ()
+    # The partition's manifest in the archive, if the backup has the archive's root.
+    archive: ArchivePointer | None = None
+    limits: Limits = Limits()
+
+    def erased(self, folder: PartitionFolder, after: int = 0) -> ErasedOffsets:
+        """Return a partition's records in the erasures with numbers above ``after``."""
+        return erased_in(self.erasures, folder.topic_id, folder.partition, after)
+
+    def last_erasure(self, previous: PartitionBackup | None) -> int:
+        """Return the number of the last erasure that the result includes."""
+        return max([previous.erasure if previous else 0, *(each.number for each in self.erasures)])
+
+    def has_expired(self, deleted_ms: int | None) -> bool:
+        """Return True if records that were deleted at this time must leave the backup."""
+        return deleted_ms is not None and deleted_ms + self.retention_ms <= self.now_ms
+
+    def is_current(
+        self, folder: PartitionFolder, backup: PartitionBackup, state: LogState | None
+    ) -> bool:
+        """Return True if a manifest needs no change."""
+        if self.has_expired(backup.trimmed_ms) or self.erased(folder, backup.erasure):
+            return False
+        if state is None:
+            return True
+        last_epoch = EpochHistory(state.epochs).epoch_of(state.end_offset - 1)
+        return (
+            state.end_offset == backup.end_offset
+            and state.log_start_offset <= backup.log_start_offset
+            and last_epoch in (None, backup.last_epoch)
+            and (self.archive is None or self.archive.head == backup.archive_head)
+            and not self.needs_recopy(backup, state)
+        )
+
+    def needs_recopy(self, backup: PartitionBackup, state: LogState) -> bool:
+        """Return True if the backup has too many records that compaction has removed from the log,
+        or has kept some for too long."""
+        if not state.is_compacted:
+            return False
+        if backup.recopied_ms is None:
+            return True
+        excess_bytes = backup.live_bytes - state.size_bytes
+        is_old = self.now_ms - backup.recopied_ms >= max(self.retention_ms, _RECOPY_INTERVAL_MS_MIN)
+        return excess_bytes > (0 if is_old else max(state.size_bytes, self.limits.chunk_bytes))
+
+    def with_trim(self, trims: Sequence[Trim], offset: int) -> list[Trim]:
+        """Add a new log start offset. Frequent trims are joined, which delays their expiry."""
+        step_ms = self.retention_ms // _TRIMS_PER_RETENTION
+        is_frequent = len(trims) > 1 and self.now_ms - trims[-2].time_ms < step_ms
+        return [*(trims[:-1] if is_frequent else trims), Trim(offset, self.now_ms)]
+
+
+def agreeing_end(manifest: Manifest, state: LogState) -> int:
+    """Return the offset from which a manifest's records differ from the log's (KIP-101)."""
+    start = max(manifest.log_start_offset, state.log_start_offset)
+    end = min(manifest.end_offset, state.end_offset)
+    ours, theirs = EpochHistory(manifest.epochs), EpochHistory(state.epochs)
+    borders = {start, *(entry.start_offset for entry in (*manifest.epochs, *state.epochs))}
+    differing = [
+        offset
+        for offset in borders
+        if start <= offset < end and ours.epoch_of(offset) != theirs.epoch_of(offset)
+    ]
+    # Deleted records cannot be compared, but none precedes a record of an earlier epoch.
+    if (first_epoch := theirs.epoch_of(start)) is not None:
+        differing += [at for epoch, at in manifest.epochs if at < start and epoch > first_epoch]
+    return min([end, *differing])
+
+
+def joined_epochs(
+    old: Sequence[EpochStart], new: Sequence[EpochStart], border_offset: int
+) -> tuple[EpochStart, ...]:
+    """Return the old epochs below an offset, and the new ones from there on."""
+    later = EpochHistory(new)
+    later.truncate_start(border_offset)
+    earlier = [
+        entry
+        for entry in old
+        if entry.start_offset < border_offset and (not new or entry.epoch <= later.entries[0].epoch)
+    ]
+    return EpochHistory([*earlier, *later.entries]).entries
+
+
+def open_transactions(state: LogState) -> tuple[OpenTransaction, ...]:
+    """Return the transactions that have no marker below a captured log's end offset."""
+    if not state.producers:
+        return ()
+    return tuple(
+        OpenTransaction(producer_id, producer.open.start_offset)
+        for producer_id, producer in decode_snapshot(state.producers).producers
+        if producer.open is not None
+    )
+
+
+def mergeable_count(sizes: Sequence[int], limits: Limits) -> int:
+    """Return how many of the last chunks to merge. A merge at least triples its largest source, so
+    each record is uploaded only a few times."""
+    for count in range(len(sizes), limits.merged_chunks - 1, -1):
+        if 3 * max(sizes[-count:]) <= sum(sizes[-count:]) <= limits.chunk_bytes:
+            return count
+    return 0

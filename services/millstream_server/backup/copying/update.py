@@ -1,0 +1,170 @@
+"""Makes a draft agree with a captured log: truncates it, and adds the offsets that it lacks."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from millstream_metadata.archive import ArchivePointer
+from millstream_server.archive.manifests.format import ArchivedSegment
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.copying.draft import Draft
+from millstream_server.backup.copying.objects import LOST
+from millstream_server.backup.copying.pieces import Piece
+from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
+from millstream_server.backup.copying.sharing import share
+from millstream_server.backup.format.manifest import Chunk, Gap, Manifest, OpenTransaction
+from millstream_server.backup.source import LogSource, TrimmedError
+from millstream_server.storage.model.aborted import AbortedTransaction
+from millstream_server.storage.model.epochs import EpochHistory
+
+_READS_PER_CHUNK = 4
+
+
+class CompactedError(Exception):
+    """Compaction has reached records that the backup has not seen. It may have removed a tombstone
+    or a marker that applies to an earlier entry."""
+
+
+class Update:
+    """Use in this order: ``truncate``, ``share_archive``, ``fill``."""
+
+    def __init__(self, draft: Draft, old: Manifest, source: LogSource, plan: CopyPlan) -> None:
+        self._draft = draft
+        self._objects = draft.objects
+        self._old = old
+        self._source = source
+        self._state = state = source.state
+        self._chunk_bytes = plan.limits.chunk_bytes
+        self._unwiped = plan.erased(draft.objects.folder, state.erasure)
+        self.open_transactions = open_transactions(state)
+        self._stable_offset = _first_offset(self.open_transactions, state.end_offset)
+        # The old manifest's records below this offset remain.
+        self.kept_offset = agreeing_end(old, state)
+        # A new leader may not have received the latest trim.
+        known_offset = min(old.log_start_offset, self.kept_offset)
+        self.log_start_offset = min(max(state.log_start_offset, known_offset), state.end_offset)
+        self._rejects_holes = False
+
+    async def truncate(self) -> None:
+        """Remove the records that the log has lost, and the transactions that they decided."""
+        offset = self.kept_offset
+        if offset == self._old.end_offset:
+            return
+        entry = await self._draft.entry_at(offset)
+        aborted = list(await self._objects.aborted(entry)) if entry else []
+        if self.log_start_offset <= offset < self._state.end_offset:
+            with suppress(TrimmedError):
+                aborted += await self._source.aborted(offset, offset + 1)
+        crossing = [each for each in aborted if each.marker_offset >= offset]
+        first_offset = _first_offset(crossing, self._stable_offset)
+        self.kept_offset = min(offset, max(first_offset, self.log_start_offset))
+        await self._draft.remove(range(self.kept_offset, self._old.end_offset))
+
+    async def share_archive(self, pointer: ArchivePointer, start_offset: int) -> bool:
+        """Refer to the archive's segments. Return False if a later copy may share more of them."""
+        last_epoch = EpochHistory(self._state.epochs).epoch_of(pointer.end_offset - 1)
+        if not pointer.segment_count or last_epoch not in (None, pointer.last_epoch):
+            return True
+        try:
+            head = await self._objects.loader.archive_head(self._objects.folder, pointer)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            return False  # The archiver reports this, and new records must still be backed up.
+        await share(self._draft, head, lambda at: at.start >= start_offset and self._is_final(at))
+        return self._is_final(range(head.start_offset, head.end_offset))
+
+    def _is_final(self, offsets: range) -> bool:
+        """Return False if sealed files may have erased records, or an outcome after the cut."""
+        has_erased = self._unwiped.overlaps(offsets.start, offsets.stop)
+        return offsets.stop <= self._stable_offset and not has_erased
+
+    async def fill(self, start_offset: int, *, is_compacted: bool) -> None:
+        """Add all missing offsets. Raises CompactedError, after which ``recopy`` must follow."""
+        self._rejects_holes = is_compacted and self.kept_offset > self.log_start_offset
+        gaps = []
+        for missing in self._draft.missing(range(start_offset, self._state.end_offset)):
+            gaps += await self._copy(missing)
+        undecided = list(self.open_transactions)
+        first_offset = _first_offset(self._old.open_transactions, self.kept_offset)
+        successor = await self._draft.entry_at(self.kept_offset)
+        if isinstance(successor, Gap):
+            undecided += self._old.open_transactions
+        elif successor is not None and first_offset < self.kept_offset:
+            # The next entry lists the formerly open transactions that have been aborted.
+            aborted = await self._objects.aborted(successor)
+            async for entry in self._draft.entries(range(first_offset, self.kept_offset)):
+                if isinstance(entry, Chunk) and aborted:
+                    await self._draft.put(await self._objects.with_aborted(entry, aborted))
+        if gaps:
+            await self._settle(range(first_offset, gaps[-1].base_offset), undecided)
+
+    async def recopy(self, start_offset: int) -> None:
+        """Replace all records from the log start offset on with those of the compacted log."""
+        self.kept_offset = min(self.kept_offset, self.log_start_offset)
+        await self._draft.remove(range(self.kept_offset, self._state.end_offset))
+        await self._settle(range(self.kept_offset), self._old.open_transactions)
+        await self.fill(start_offset, is_compacted=True)
+
+    async def _settle(self, offsets: range, undecided: Iterable[OpenTransaction]) -> None:
+        """Make the chunks of deleted records independent of markers that the backup may lack."""
+        aborted = [AbortedTransaction(*each, offsets.stop) for each in undecided]
+        async for entry in self._draft.entries(offsets):
+            if isinstance(entry, Chunk) and entry.is_transactional:
+                await self._draft.put(await self._objects.settle(entry, aborted))
+
+    async def _copy(self, offsets: range) -> list[Gap]:
+        """Add consecutive missing offsets, and return the gaps among the new entries."""
+        gaps = []
+        while missing := self._draft.missing(offsets):
+            start, end = missing[0].start, missing[0].stop
+            if start < self.log_start_offset:
+                gaps.append(Gap(base_offset=start, end_offset=min(end, self.log_start_offset)))
+                await self._draft.put(gaps[-1])
+                continue
+            try:
+                await self._copy_records(start, end)
+            except TrimmedError as error:
+                if error.log_start_offset <= self.log_start_offset:
+                    raise
+                self.log_start_offset = min(error.log_start_offset, self._state.end_offset)
+        return gaps
+
+    async def _copy_records(self, start: int, end: int) -> None:
+        for sealed in await self._source.sealed(start, end):
+            if start <= sealed.start and sealed.stop <= end and self._is_final(sealed):
+                await self._copy_batches(start, sealed.start)
+                start = sealed.start
+                if segment := await self._copy_sealed(sealed):
+                    await self._draft.put(segment)
+                    start = sealed.stop
+        await self._copy_batches(start, end)
+
+    async def _copy_sealed(self, offsets: range) -> ArchivedSegment | None:
+        store, folder = self._objects.loader.store, self._objects.folder
+        return await self._source.copy_sealed(offsets, store, folder, self._objects.new_stem())
+
+    async def _copy_batches(self, start: int, end: int) -> None:
+        while start < end:
+            pieces = await self._read(start, end)
+            next_offset = pieces[-1].span.end_offset
+            aborted = await self._source.aborted(start, next_offset)
+            decided = [each for each in aborted if each.marker_offset < self._state.end_offset]
+            await self._draft.put(await self._objects.write_chunk(pieces, decided))
+            start = next_offset
+
+    async def _read(self, start: int, end: int) -> list[Piece]:
+        """Read the batches of one chunk."""
+        read_bytes = self._chunk_bytes // _READS_PER_CHUNK
+        pieces, size_bytes = [], 0
+        while start < end and size_bytes + read_bytes <= self._chunk_bytes:
+            frames = await self._source.read(start, end, read_bytes)
+            piece = await self._objects.piece(frames, range(start, end))
+            if piece.has_holes and self._rejects_holes:
+                raise CompactedError
+            pieces.append(piece)
+            start, size_bytes = piece.span.end_offset, size_bytes + len(piece.frames)
+        return pieces
+
+
+def _first_offset(transactions: Iterable[OpenTransaction | AbortedTransaction], limit: int) -> int:
+    return min([limit, *(each.first_offset for each in transactions)])

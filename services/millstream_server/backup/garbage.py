@@ -1,0 +1,98 @@
+"""Finds the objects that a backup no longer needs. The functions raise StoreError.
+
+An object enters a point either with the sequence number in its name, or from the previous point.
+Once a point with that number is committed, an object that no live point refers to is garbage.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import groupby
+
+from millstream_server.archive.manifests.format import ObjectRef, PageRef
+from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.backup.format.names import (
+    POINT,
+    is_backup_object,
+    points_folder,
+    published_folder,
+)
+from millstream_server.backup.format.point import Point
+from millstream_server.backup.loader import BackupLoader
+
+
+def is_collectable(key: str, sequence: int) -> bool:
+    """Return True if a backup wrote an object for a point up to the committed ``sequence``."""
+    stem = Stem.parse(key)
+    return stem is not None and stem.sequence <= sequence and is_backup_object(_name(key))
+
+
+async def referenced_names(
+    loader: BackupLoader, folder: PartitionFolder, manifests: Iterable[ObjectRef]
+) -> set[str]:
+    """Return the names of some manifests and of all their objects, including the archive's."""
+    names: set[str] = set()
+    for manifest in dict.fromkeys(manifests):
+        names.add(manifest.name)
+        for span in (await loader.manifest(folder, manifest)).spans:
+            if not isinstance(span, PageRef):
+                names.update(ref.name for ref in span.objects)
+            elif span.page.name not in names:
+                entries = await loader.page(folder, span)
+                names.add(span.page.name)
+                names.update(ref.name for entry in entries for ref in entry.objects)
+    return names
+
+
+async def partition_garbage(
+    loader: BackupLoader, folder: PartitionFolder, manifests: Iterable[ObjectRef], sequence: int
+) -> list[str]:
+    """Return the keys of a partition's garbage. The live manifests must include the one in the
+    committed point with this sequence number."""
+    referenced = await referenced_names(loader, folder, manifests)
+    keys = await _collectable(loader.store, folder.path, sequence)
+    return [key for key in keys if _name(key) not in referenced]
+
+
+async def find_garbage(
+    loader: BackupLoader,
+    root: str,
+    points: Sequence[Point],
+    pinned: Iterable[tuple[PartitionFolder, ObjectRef]] = (),
+) -> list[str]:
+    """Return the keys of all garbage below a root, with the points first. ``points`` are the live
+    ones, of which the newest must be published. ``pinned`` are further live manifests."""
+    live = {point.sequence for point in points}
+    garbage = [
+        key
+        for path in (published_folder(root), points_folder(root))
+        for key in await _collectable(loader.store, path, max(live))
+        if (stem := Stem.parse(key)) and stem.sequence not in live
+    ]
+    manifests = [(at, each.manifest) for point in points for at, each in point.partitions(root)]
+    by_path: defaultdict[str, list[tuple[PartitionFolder, ObjectRef]]] = defaultdict(list)
+    for folder, manifest in (*manifests, *pinned):
+        by_path[folder.path].append((folder, manifest))
+    keys = await _collectable(loader.store, f"{root}/data", max(live))
+    for path, in_folder in groupby(keys, lambda key: key.rpartition("/")[0]):
+        referenced: set[str] = set()
+        if found := by_path.get(path):
+            referenced = await referenced_names(loader, found[0][0], (ref for _, ref in found))
+        garbage += [key for key in in_folder if _name(key) not in referenced]
+    return garbage
+
+
+async def delete_all(store: ObjectStore, keys: Sequence[str]) -> None:
+    """Delete objects. Points go first, so that no remaining point lacks an object."""
+    for are_points in (True, False):
+        if errors := await store.delete([key for key in keys if key.endswith(POINT) == are_points]):
+            raise next(iter(errors.values()))
+
+
+async def _collectable(store: ObjectStore, path: str, sequence: int) -> list[str]:
+    listing = store.objects(path)
+    return sorted([each.key async for each in listing if is_collectable(each.key, sequence)])
+
+
+def _name(key: str) -> str:
+    return key.rpartition("/")[2]

@@ -1,0 +1,122 @@
+"""Reads every object of a backup point, and checks it against its reference."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+
+from msgspec import Struct, field
+
+from millstream.record import CorruptBatchError
+from millstream_server.archive.loader import decoding
+from millstream_server.archive.manifests.format import CorruptManifestError, ObjectRef, PageRef
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.copying.objects import LOST, offsets_of
+from millstream_server.backup.format.chunks import verify_batches
+from millstream_server.backup.format.manifest import Chunk, Entry
+from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.loader import BackupLoader, Offload
+
+_CONCURRENT_ENTRIES = 8
+
+
+class Problem(Struct, frozen=True):
+    """A missing or corrupt object, and the records that depend on it."""
+
+    topic: str
+    partition: int
+    offsets: range
+    message: str
+
+
+class Verification(Struct):
+    """The intact objects of a point, and its problems."""
+
+    partition_count: int = 0
+    object_count: int = 0
+    size_bytes: int = 0
+    problems: list[Problem] = field(default_factory=list)
+
+
+async def verify(
+    loader: BackupLoader,
+    root: str,
+    point: Point,
+    offload: Offload,
+    progress: Callable[[int], object] = lambda _: None,
+) -> Verification:
+    """Check a point, and call ``progress`` with the bytes checked so far. Raises StoreError if the
+    store fails, because that says nothing about the backup."""
+    verifier = _Verifier(loader, offload, progress)
+    slots = asyncio.Semaphore(_CONCURRENT_ENTRIES)
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            for folder, backup in point.partitions(root):
+                async for entry in verifier.entries(folder, backup):
+                    await slots.acquire()
+                    task = tasks.create_task(verifier.check(folder, entry))
+                    task.add_done_callback(lambda _: slots.release())
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+    verifier.result.problems.sort(key=lambda each: (each.topic, each.partition, each.offsets.start))
+    return verifier.result
+
+
+class _Verifier:
+    def __init__(
+        self, loader: BackupLoader, offload: Offload, progress: Callable[[int], object]
+    ) -> None:
+        self.result = Verification()
+        self._loader = loader
+        self._offload = offload
+        self._progress = progress
+
+    async def entries(
+        self, folder: PartitionFolder, backup: PartitionBackup
+    ) -> AsyncIterator[Entry]:
+        """Check a manifest and its pages, and yield the entries of those that are intact."""
+        self.result.partition_count += 1
+        spans: list[PageRef | Entry] = []
+        with self._checking(folder, backup.manifest, range(backup.start_offset, backup.end_offset)):
+            spans = (await self._loader.manifest(folder, backup.manifest)).spans
+        for span in spans:
+            if not isinstance(span, PageRef):
+                yield span
+                continue
+            entries: list[Entry] = []
+            with self._checking(folder, span.page, offsets_of(span)):
+                entries += await self._loader.page(folder, span)
+            for entry in entries:
+                yield entry
+
+    async def check(self, folder: PartitionFolder, entry: Entry) -> None:
+        """Check the objects of an entry."""
+        for ref in entry.objects:
+            with self._checking(folder, ref, offsets_of(entry)):
+                if isinstance(entry, Chunk) and ref is entry.data:
+                    await self._check_chunk(folder, entry)
+                else:
+                    async for _ in self._loader.content(folder, ref):
+                        pass
+
+    async def _check_chunk(self, folder: PartitionFolder, chunk: Chunk) -> None:
+        frames = await self._loader.batches(folder, chunk, self._offload)
+        try:
+            await self._offload(lambda: verify_batches(chunk, frames))
+        except CorruptBatchError as error:
+            raise CorruptManifestError(str(error)) from None
+
+    @contextmanager
+    def _checking(self, folder: PartitionFolder, ref: ObjectRef, offsets: range) -> Iterator[None]:
+        result = self.result
+        try:
+            with decoding(self._loader.store, folder.key(ref.name)):
+                yield
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            result.problems.append(Problem(folder.topic, folder.partition, offsets, str(error)))
+        else:
+            result.object_count += 1
+            result.size_bytes += ref.size_bytes
+            self._progress(result.size_bytes)
