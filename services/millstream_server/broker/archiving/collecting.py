@@ -57,7 +57,7 @@ class Collecting:
         sequences = self._superseding.due(now_ms)
         due = [superseded for superseded in head.superseded if superseded.sequence in sequences]
         if due or abandoned:
-            pinned = await pinned_names(manifest, await manifest.check())
+            pinned = await self._pinned(await manifest.check())
             names = [name for superseded in due for name in superseded.names]
             await self._delete(dict.fromkeys(names + abandoned), pinned)
             for page in (page for superseded in due for page in superseded.pages):
@@ -66,12 +66,17 @@ class Collecting:
         self._abandoned.remove(abandoned)
         self._next_ms = now_ms + self._period_ms // _BATCHES_PER_DELAY
 
+    async def _pinned(self, published: Iterable[str]) -> set[str]:
+        """A later sweep finds the objects that are no longer pinned."""
+        by_backup = await self._context.pins.of(self._manifest.folder)
+        return by_backup | await pinned_names(self._manifest, published)
+
     async def _sweep(self, head: Head) -> None:
         context, manifest = self._context, self._manifest
         published = await manifest.check()
         if head.name not in published:
             await manifest.publish()
-        referenced = await pinned_names(manifest, published)
+        referenced = await self._pinned(published)
         referenced.update((head.name, *(page.page.name for page in head.pages)))
         async for segment in manifest.segments(head):
             referenced.update(segment.names)

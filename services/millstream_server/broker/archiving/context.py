@@ -11,6 +11,7 @@ from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.archiving.commits import Commits
+from millstream_server.broker.archiving.pins import Pins
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError, Presences
 from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.replicas.registry import Replicas
@@ -46,6 +47,7 @@ class ArchiverContext:
         self.interval_ms = max(_INTERVAL_MS_MIN, min(_INTERVAL_MS_MAX, self.config.upload_ms // 16))
         self.commits = Commits(broker, self.interval_ms)
         self.presences = Presences(broker, archive, self.interval_ms)
+        self.pins = Pins(broker.cluster, archive)
         self.turns = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
         # Held while temporary files exist, which limits their disk space.
         self.scratch = asyncio.Lock()

@@ -16,14 +16,15 @@ _log = structlog.get_logger()
 
 
 class DeletedTopics:
-    """Hides a topic from SQL at once, and deletes its objects after the grace period. The available
-    broker with the lowest id does this, but it is harmless if two brokers do."""
+    """Hides a topic from SQL at once, and deletes its objects a grace period after the backup has
+    released them. One broker does this, but it is harmless if two brokers do."""
 
     def __init__(self, context: ArchiverContext) -> None:
         self._context = context
         self._cluster = context.broker.cluster
         self._grace: GracePeriods[bytes] = GracePeriods(context.config.delete_delay_ms)
         self._hidden: set[bytes] = set()
+        self._pinned: set[bytes] = set()
         self._retries: dict[bytes, Retry] = {}
 
     async def run(self) -> None:
@@ -34,6 +35,7 @@ class DeletedTopics:
             topics, now_ms = self._own_tombstones(), context.clock.monotonic_ms()
             self._retries = {key: self._retries.get(key) or Retry() for key in topics}
             self._hidden.intersection_update(topics)
+            self._pinned.intersection_update(topics)
             self._grace.observe(self._hidden, now_ms)
             due = set(self._grace.due(now_ms))
             for topic_id, topic in topics.items():
@@ -60,9 +62,21 @@ class DeletedTopics:
         else:
             retry.clear()
 
+    async def _is_released(self, topic_id: bytes) -> bool:
+        """Return True if the backup needs a topic neither now, nor did a grace period ago."""
+        if await self._context.pins.has_topic(topic_id):
+            self._pinned.add(topic_id)
+            return False
+        was_pinned = topic_id in self._pinned
+        self._pinned.discard(topic_id)
+        return not was_pinned
+
     async def _remove(self, topic_id: bytes, topic: DeletedTopic) -> None:
         context, root = self._context, root_of(self._cluster.image)
         folders = [PartitionFolder(root, topic.name, topic_id, n) for n in range(len(topic.heads))]
+        if topic_id in self._hidden and not await self._is_released(topic_id):
+            self._grace.remove([topic_id])
+            return
         await context.archive.confirm()
         published: list[str] = []
         for folder, head in zip(folders, topic.heads, strict=True):
