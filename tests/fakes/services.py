@@ -13,6 +13,7 @@ from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVIC
 from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
+from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
@@ -35,6 +36,7 @@ from millstream_server.security.serving.servicer import SECURITY_SERVICE
 PUBLIC_SERVICES = (
     ALERT_SERVICE,
     BROKER_SERVICE,
+    ERASURE_SERVICE,
     GROUP_SERVICE,
     LINE_SERVICE,
     METADATA_SERVICE,
@@ -54,6 +56,7 @@ INTERNAL_SERVICES = (
     TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
     DISK_SERVICE,
+    BROKER_ERASURE_SERVICE,
     ALERT_EVALUATOR_SERVICE,
 )
 

@@ -32,6 +32,10 @@ class InternalLog:
         end_offset = self._replicas.reader.latest_offset(replica, isolation)
         return range(replica.log.start_offset, end_offset)
 
+    def epochs(self) -> list[int]:
+        """Return the leader epochs of the log."""
+        return [entry.epoch for entry in self._replica().log.epochs.entries]
+
     async def read(self, offsets: range) -> AsyncIterator[list[pb.SubscribedRecord]]:
         """See ``LocalLog``."""
         request = pb.SubscribeRequest(

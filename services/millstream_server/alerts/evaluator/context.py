@@ -25,6 +25,9 @@ class LocalLog(Protocol):
     def offsets(self) -> range:
         """Return the offsets of the committed records."""
 
+    def epochs(self) -> list[int]:
+        """Return the leader epochs of the log."""
+
     def read(self, offsets: range) -> AsyncIterator[list[SubscribedRecord]]:
         """Yield committed records in portions."""
 

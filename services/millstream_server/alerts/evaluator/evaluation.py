@@ -19,6 +19,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
+from millstream_protocol.v1 import broker_erasure_service_pb2 as erasure_pb
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.evaluator.metrics import (
     broker_metrics,
@@ -32,6 +33,7 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.rows import Row, Service
 
 if TYPE_CHECKING:
+    from millstream_server.alerts.decisions.erased_groups import ErasedGroups
     from millstream_server.alerts.evaluator.history import History
     from millstream_server.alerts.evaluator.term import Term
 
@@ -53,24 +55,30 @@ class Evaluation(Collector):
         self._term: Term | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._backtests = asyncio.Semaphore(_BACKTESTS_MAX)
+        self._erased: ErasedGroups | None = None
+        self._forgetting = asyncio.Lock()
 
     def image_changed(self, delta: Delta) -> None:
         """Begin or end a term if the leadership has changed."""
         if (epoch := self._context.own_epoch()) != self._epoch:
-            self._resign()
             self._epoch = epoch
-            if epoch is not None:
-                task = asyncio.create_task(self._lead(epoch), name="alert-term", context=Context())
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
+            self._restart()
         elif self._term is not None and delta.catalog_changed:
             self._term.rules_changed()
 
     async def close(self) -> None:
         """End the term, after the subscription to the image has ended."""
+        self._epoch = None
         self._resign()
         if self._tasks:
             await asyncio.wait(self._tasks)
+
+    def _restart(self) -> None:
+        self._resign()
+        if (epoch := self._epoch) is not None:
+            task = asyncio.create_task(self._lead(epoch), name="alert-term", context=Context())
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
 
     def _resign(self) -> None:
         self._term = None
@@ -82,7 +90,7 @@ class Evaluation(Collector):
         from millstream_server.alerts.evaluator.term import Term
 
         while True:
-            self._term = term = Term(self._context, epoch, self._started_ms)
+            self._term = term = Term(self._context, epoch, self._started_ms, self._erased)
             try:
                 await term.run()
             except Exception:  # noqa: BLE001 - alerting must outlive a bug
@@ -190,6 +198,27 @@ class Evaluation(Collector):
     ) -> pb.ReadHistoryResponse:
         """Return one page of events."""
         return await self._history().read_here(request)
+
+    async def find_copies(
+        self, request: erasure_pb.FindAlertCopiesRequest
+    ) -> erasure_pb.FindAlertCopiesResponse:
+        """Find the values of erased lines in an alert topic. Raises ServiceError."""
+        from millstream_server.alerts.evaluator.copies import find_copies
+
+        return await find_copies(self._context, request, self._forget)
+
+    async def _forget(self, groups: "ErasedGroups") -> int:
+        """Begin a new term, which also drops the windows and sample lines in memory."""
+        async with self._forgetting:
+            self._erased = groups
+            self._restart()
+            try:
+                while True:
+                    await asyncio.sleep(_POLL_S)
+                    if (offset := self._own_term().obsolete_end) is not None:
+                        return offset
+            finally:
+                self._erased = None
 
     # Metrics
 

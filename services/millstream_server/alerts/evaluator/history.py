@@ -57,13 +57,13 @@ class History:
         offsets = log.offsets()
         if request.HasField("end_offset"):
             offsets = range(offsets.start, min(offsets.stop, request.end_offset))
-        offsets = offsets[-PAGE_LINES:]
-        response = pb.ReadHistoryResponse(start_offset=offsets.start)
-        async for records in log.read(offsets):
-            response.lines.extend(
-                record.value for record in records if record.timestamp_ms >= request.since_ms
-            )
-        return response
+        while True:
+            offsets, page = offsets[:-PAGE_LINES], offsets[-PAGE_LINES:]
+            records = [record async for portion in log.read(page) for record in portion]
+            if records or not offsets:  # An erasure may have emptied the page.
+                break
+        lines = (record.value for record in records if record.timestamp_ms >= request.since_ms)
+        return pb.ReadHistoryResponse(lines=lines, start_offset=page.start)
 
     async def _call(
         self, method: str, serve: Callable[[Any], Awaitable[_Response]], request: Any

@@ -10,6 +10,7 @@ import structlog
 from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
+from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.rule import Rule, rule_of
 from millstream_server.alerts.decisions.status import DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
@@ -40,8 +41,12 @@ _LISTED_MAX, _ALL_LISTED_MAX = 100, 1000
 class Term:
     """Loads the state, and then evaluates, stores and publishes until it is cancelled."""
 
-    def __init__(self, context: AlertContext, leader_epoch: int, up_since_ms: int) -> None:
-        """``up_since_ms`` is the time at which the broker started."""
+    def __init__(self, context: AlertContext, leader_epoch: int, up_since_ms: int, erased: ErasedGroups | None = None) -> None:
+        """``up_since_ms`` is the time at which the broker started. The term begins by storing
+        the whole state again without the ``erased`` groups, if there are any."""
+        self._erased = erased
+        #: Set once that has happened, to the offset below which all records are obsolete.
+        self.obsolete_end: int | None = None
         self._context = context
         self._clock = context.clock
         self._epoch = leader_epoch
@@ -121,8 +126,14 @@ class Term:
         """Once a write of this epoch is committed, so is every surviving earlier write."""
         log = self._context.state_log
         await log.append([(FENCE, None)], self._epoch)
-        async for records in log.read(log.offsets()):
+        offsets = log.offsets()
+        async for records in log.read(offsets):
             self._ledger.restore((record.key, record.value or None) for record in records)
+        if self._erased is not None:
+            self._ledger.forget(self._erased)
+            for batch in self._ledger.take_write().batches:
+                await log.append(batch, self._epoch)
+            self._erased, self.obsolete_end = None, offsets.stop
         self.publisher.release(sorted(self._ledger.events), ())
         self._is_loaded = True
         if self._ledger.machines:

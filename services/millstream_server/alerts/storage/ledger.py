@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Event, RuleState
@@ -75,6 +76,16 @@ class Ledger:
                 machine.edit(rule, owner_reads_all=owner_reads_all(rule))
                 changed.append(rule_id)
         return changed
+
+    def forget(self, groups: ErasedGroups) -> None:
+        """Drop erased groups from a restored ledger, and put all of it into the next write."""
+        for machine in self.machines.values():
+            groups.remove_from(machine.state)
+            machine.has_changed = True
+        self._changed_events.update(self.events)
+        for number, event in list(self.events.items()):
+            if groups.has_alert(event.rule, event.alert):
+                del self.events[number]
 
     def note_delivery(self, number: int, destination: str) -> None:
         """Record that an event needs no further attempt for a destination."""

@@ -12,7 +12,7 @@ from millstream.record import CODEC_NUMBERS, build_batch, compress, decompress, 
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, CODEC_MASK
 from millstream.record.compression import NONE
 from millstream.transport.tracebacks import without_tracebacks
-from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
+from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
@@ -137,6 +137,8 @@ class Appender:
             raise ServiceError(
                 Reason.INTERNAL_TOPIC, f"only nodes may write to {replica.state.topic}"
             )
+        if replica.state.topic == ERASURES_TOPIC:
+            raise ServiceError(Reason.INTERNAL_TOPIC, f"only erasures write to {ERASURES_TOPIC}")
         if replica.state.topic in (ALERT_STATE_TOPIC, ALERT_HISTORY_TOPIC):
             raise ServiceError(
                 Reason.INTERNAL_TOPIC, f"only the alert evaluator writes to {replica.state.topic}"

@@ -53,6 +53,10 @@ class Scope:
         """True if the topic is named, or matches a pattern."""
         return topic.name in self._names or self._matches(self._any_pattern, topic)
 
+    def includes_name(self, name: str) -> bool:
+        """Like ``includes``, for a topic that is not internal and that need not exist."""
+        return name in self._names or self._matches_name(self._any_pattern, name)
+
     def topics(self, image: Image) -> list[TopicState]:
         """Return the topics in the scope."""
         return list(filter(self.includes, image.topics.values()))
@@ -94,11 +98,10 @@ class Scope:
         return [Hint(text, is_negated=False)]
 
     def _matches(self, pattern: Any, topic: TopicState) -> bool:
-        return (
-            not topic.internal
-            and pattern.fullmatch(topic.name.encode()) is not None
-            and self._access.permits(TOPIC, topic.name)
-        )
+        return not topic.internal and self._matches_name(pattern, topic.name)
+
+    def _matches_name(self, pattern: Any, name: str) -> bool:
+        return pattern.fullmatch(name.encode()) is not None and self._access.permits(TOPIC, name)
 
 
 def _compile(*patterns: str) -> Any:

@@ -1,0 +1,69 @@
+"""Collects all matches of an erasure's query in one partition."""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
+from millstream_server.broker.erasing.finding import Found, MatchFinder, Wanted
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.erasure.wire import encode_records
+from millstream_server.logs.queries.workers import Workers
+from millstream_server.storage.model.log_key import LogKey
+
+#: An erasure is one record and one message, and every broker decodes it in memory.
+RUNS_MAX = 500_000
+SAMPLES_MAX = 5
+_SAMPLE_LENGTH_MAX = 500
+
+
+def check_run_count(count: int) -> None:
+    """Raise ServiceError if one erasure cannot hold this many runs of consecutive records."""
+    if count > RUNS_MAX:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"more than {RUNS_MAX:,} scattered records match; erase them in several steps, "
+            "with --since and --until or with fewer topics",
+        )
+
+
+async def find_matches(
+    replicas: Replicas, workers: Workers, request: pb.FindMatchesRequest
+) -> pb.FindMatchesResponse:
+    """Serve `FindMatches`. The log precedes the backup, so that a trim hides no record."""
+    finder, key = MatchFinder(replicas, workers), LogKey(request.topic_id, request.partition)
+    asked, (topic,) = request.wanted, request.wanted.topics
+    wanted = Wanted(
+        asked.query,
+        asked.since_ms if asked.HasField("since_ms") else None,
+        asked.until_ms if asked.HasField("until_ms") else None,
+        SAMPLES_MAX,
+    )
+    response = pb.FindMatchesResponse()
+    runs: list[ErasedRun] = []
+
+    async def collect(pieces: AsyncGenerator[Found, None]) -> None:
+        async with aclosing(pieces):
+            async for found in pieces:
+                runs.extend(map(ErasedRun._make, found.ranges))
+                check_run_count(len(runs))
+                for hit in found.samples[: SAMPLES_MAX - len(response.samples)]:
+                    text = hit.record.value_text or hit.record.value.decode(errors="replace")
+                    sample = response.samples.add(topic=topic).record
+                    sample.partition, sample.offset = key.partition, hit.record.offset
+                    sample.timestamp_ms = hit.record.timestamp_ms
+                    sample.value_text = text[:_SAMPLE_LENGTH_MAX]
+
+    start_offset = None
+    if not request.is_deleted:
+        replicas.context.check_session()
+        replica = replicas.find(*key)
+        await collect(finder.in_log(replica, wanted))
+        start_offset = replica.log.start_offset
+    await collect(finder.in_backup(key, topic, wanted, start_offset))
+    response.records.CopyFrom(
+        await run_job(replicas.context.reads, lambda: encode_records({key: ErasedOffsets(runs)}))
+    )
+    return response

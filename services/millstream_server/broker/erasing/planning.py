@@ -1,0 +1,149 @@
+"""Scans the cluster for the records that an erasure would remove."""
+
+import asyncio
+from collections.abc import Iterator
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_metadata.metadata_version import check_backups_allowed
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.broker.erasing.alert_copies import find_alert_copies
+from millstream_server.broker.erasing.context import ErasingContext
+from millstream_server.broker.erasing.matches import SAMPLES_MAX, check_run_count
+from millstream_server.broker.erasing.selection import Target, select_targets
+from millstream_server.erasure.wire import record_count, run_count
+from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
+from millstream_server.runtime.rpc.access import Access
+
+_CONCURRENT_SCANS = 4
+# A scan may cover years of archived records. It stops early if its caller or its broker does.
+_SCAN_S = 86_400.0
+
+
+class Plan:
+    """The query of an erasure and its matches. A plan exists only in one broker's memory."""
+
+    def __init__(self, context: ErasingContext, wanted: pb.PlanErasureRequest) -> None:
+        """Raises ServiceError if the request is invalid."""
+        self._context = context
+        #: After ``scan``, its topics are the names of the targets.
+        self.wanted = wanted
+        self.summary = pb.ErasurePlan(plan_id=context.random.randbytes(16), warnings=_check(wanted))
+        self.progress = pb.PlanErasureResponse()
+        self.records = pb.ErasedRecords()
+        self.topic_ids: list[bytes] = []
+        self._run_count = 0
+
+    async def scan(self, access: Access) -> None:
+        """Find all matches. Raises ServiceError if any partition cannot be scanned completely."""
+        context = self._context
+        await context.routing.refresh()
+        check_backups_allowed(context.image.metadata_version)
+        candidates, log_topics = await self._candidates(), context.replicas.context.config.log_topics
+        targets, warnings = select_targets(
+            self.wanted.topics, candidates, context.image, log_topics, access
+        )
+        self.summary.warnings.extend(warnings)
+        self.topic_ids = [target.topic_id for target in targets]
+        self.wanted.topics[:] = sorted({target.name for target in targets})
+        self.summary.record_counts.update(dict.fromkeys(self.wanted.topics, 0))
+        self.progress.partitions_total = sum(len(target.partitions) for target in targets)
+        remaining = ((target, number) for target in targets for number in target.partitions)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(_CONCURRENT_SCANS):
+                    tasks.create_task(self._scan_each(remaining))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+        await self._find_other_copies()
+
+    async def _candidates(self) -> list[Target]:
+        broker = self._context.replicas.context
+        point, image = await committed_point(broker), self._context.image
+        existing = [
+            Target(
+                topic.name,
+                topic.topic_id,
+                range(len(topic.partitions)),
+                is_compacted=ISCOMPACT,
+            )
+            for topic in image.topics.values()
+            if not topic.internal
+        ]
+        return existing + [
+            Target(topic.name, topic_id, [each.partition for each in topic.partitions], is_deleted=True)
+            for topic in (point.topics if point else ())
+            if (topic_id := bytes.fromhex(topic.topic_id)) not in image.topics
+        ]
+
+    async def _scan_each(self, remaining: Iterator[tuple[Target, int]]) -> None:
+        summary = self.summary
+        for target, partition in remaining:
+            found = await self._scan_partition(target, partition)
+            self._run_count += run_count(found.records)
+            check_run_count(self._run_count)
+            self.records.MergeFrom(found.records)
+            summary.record_counts[target.name] += record_count(found.records)
+            summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
+            self.progress.partitions_done += 1
+
+    async def _scan_partition(self, target: Target, partition: int) -> broker_pb.FindMatchesResponse:
+        context = self._context
+        request = broker_pb.FindMatchesRequest(
+            wanted=self.wanted,
+            topic_id=target.topic_id,
+            partition=partition,
+            is_deleted=target.is_deleted,
+        )
+        request.wanted.topics[:] = [target.name]
+        try:
+            found: broker_pb.FindMatchesResponse = await (
+                context.serve("FindMatches", request)
+                if target.is_deleted
+                else context.call_leader(target.name, partition, "FindMatches", request, _SCAN_S)
+            )
+        except ServiceError as error:
+            message = f"cannot scan {target.name}-{partition}, so nothing was erased"
+            raise ServiceError(error.reason, f"{message}: {error.message}", indeterminate=False) from None
+        return found
+
+    async def _find_other_copies(self) -> None:
+        summary = self.summary
+        for node_id, broker in (await self._context.describe_brokers(self.topic_ids)).items():
+            if broker is None:
+                summary.warnings.append(
+                    f"broker {node_id} is down; when it returns, it erases the records and deletes "
+                    "any set-aside folders of these topics"
+                )
+            for path in broker.set_aside_folders if broker else ():
+                summary.set_aside_folders.add(node_id=node_id, path=path)
+        request = broker_pb.FindAlertCopiesRequest(wanted=self.wanted)
+        copies = await find_alert_copies(self._context, request)
+        summary.alert_count = copies.count
+        summary.warnings.extend(
+            f"alerts keep a value of the field {name} that matches only a part of the query; "
+            "if that value must go too, erase again with only that part"
+            for name in sorted(set(copies.similar_fields))
+        )
+
+
+def _check(wanted: pb.PlanErasureRequest) -> list[str]:
+    """Return the hints about a valid query. The parser's errors are not passed on, because they
+    quote the query, and errors end up in logs."""
+    try:
+        term = parse_query(wanted.query)
+    except QueryError as error:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"the query is invalid at character {error.position + 1}; put literal text in double "
+            "quotes, or pass the query to `millstream search` for an explanation",
+        ) from None
+    if term is None:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "the query is empty; to delete all records, use `millstream topic trim`",
+        )
+    has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
+    if has_range and wanted.since_ms >= wanted.until_ms:
+        raise ServiceError(Reason.INVALID_REQUEST, "until_ms must be later than since_ms")
+    return [hint.text for hint in hints_about(wanted.query)]

@@ -1,0 +1,73 @@
+"""Selects the topics of an erasure, including deleted topics in the backup. No I/O."""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.queries.scope import Scope, names_topic
+from millstream_server.runtime.rpc.access import TOPIC, Access, Operation
+from millstream_server.runtime.text.log_topics import LogTopics
+
+
+class Target(NamedTuple):
+    """A topic to scan."""
+
+    name: str
+    topic_id: bytes
+    partitions: Sequence[int]
+    is_deleted: bool = False
+    is_compacted: bool = False
+
+
+def select_targets(
+    entries: Sequence[str],
+    candidates: Iterable[Target],
+    image: Image,
+    log_topics: LogTopics,
+    access: Access,
+) -> tuple[list[Target], list[str]]:
+    """Return the selected topics, and warnings about skipped ones. Raises ServiceError."""
+    scope = Scope(entries, log_topics, access)
+    selected = [
+        target
+        for target in candidates
+        if scope.includes_name(target.name) and access.permits(TOPIC, target.name, Operation.READ)
+    ]
+    names = {target.name for target in selected}
+    for entry in entries:
+        if (topic := image.topic(entry)) is not None and topic.internal:
+            raise ServiceError(Reason.INTERNAL_TOPIC, f"cannot erase from internal topic {entry}")
+        if entry not in names and not any(map(Scope([entry], log_topics).includes_name, names)):
+            permitted = " that you may read and delete" if access.enforced else ""
+            message = f"no topic{permitted} matches {entry!r}"
+            raise ServiceError(Reason.UNKNOWN_TOPIC, message, {"topic": entry})
+    targets = [target for target in selected if not target.is_compacted]
+    warnings = []
+    for target in selected:
+        if target.is_compacted and (target.name in entries or not targets):
+            raise ServiceError(Reason.INVALID_REQUEST, _tombstone_advice(target.name))
+        if target.is_compacted:
+            warnings.append(_tombstone_advice(target.name))
+        elif _is_restoring(image, target.topic_id):
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"topic {target.name} is being restored; erase its records once "
+                "`millstream restore status` shows that the restore is complete",
+            )
+    if access.enforced and not all(map(names_topic, entries)):
+        warnings.append("a pattern selects only the topics that you may both read and delete")
+    return targets, warnings
+
+
+def _is_restoring(image: Image, topic_id: bytes) -> bool:
+    sources = image.backups.sources.values()
+    return any(topic_id in (source.topic_id, source.source_topic_id) for source in sources)
+
+
+def _tombstone_advice(name: str) -> str:
+    return (
+        f"cannot erase from compacted topic {name}, because a key's older value would become "
+        "current again; instead, produce a tombstone (a null value) for each affected key, and "
+        "compaction removes the key's values"
+    )

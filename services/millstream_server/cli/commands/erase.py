@@ -1,0 +1,128 @@
+"""``millstream erase``: removes matching records for good, and shows the progress of erasures."""
+
+import sys
+from time import monotonic, sleep
+from typing import Annotated
+
+import typer
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_server.cli.erasing import reports
+from millstream_server.cli.erasing.client import ErasureClient, connect
+from millstream_server.cli.invocation.failures import CommandError, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.logs import arguments
+from millstream_server.runtime.text.time_formats import parse_duration_ms
+
+_POLL_S = 0.25
+# The command says what it waits for once that has not changed for this long.
+_PATIENCE_S = 3.0
+
+
+def erase(
+    invocation: Invocation,
+    topics: arguments.Topics,
+    query: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="QUERY",
+            help="The query. Without one, the command asks for it or reads it from stdin, which "
+            "keeps it out of the shell's history.",
+        ),
+    ] = None,
+    since: arguments.Since = "",
+    until: arguments.Until = "",
+    wait: Annotated[
+        str,
+        typer.Option(
+            "--wait",
+            metavar="DURATION",
+            help="How long to wait for the erasure. The command then fails and names the "
+            "unfinished replicas, while the cluster continues.",
+        ),
+    ] = "5m",
+) -> None:
+    """Erase the records that match a query, for good.
+
+    The command shows the count and some samples, and asks for confirmation. The records then leave
+    all replicas, the archive and the continuous backup. The other records keep their offsets. The
+    query is neither logged nor stored. `erase status` shows the progress of all erasures:
+
+        millstream erase @logs '"hunter2"'
+        millstream erase status
+    """
+    if topics == "status" and not query:
+        with connect(invocation) as client:
+            reports.show_erasures(invocation.output, client.list_erasures())
+        return
+    try:
+        wait_s = parse_duration_ms(wait) / 1000
+    except ValueError as error:
+        raise UsageError(f"--wait: {error}") from None
+    since_ms, until_ms = arguments.time_range_of(since, until, now_ms())
+    request = pb.PlanErasureRequest(
+        topics=arguments.topics_of(topics),
+        query=arguments.query_of(query) if query else _read_query(),
+        since_ms=since_ms,
+        until_ms=until_ms,
+    )
+    with connect(invocation) as client:
+        _erase(invocation, client, client.plan(request), wait_s)
+
+
+def _read_query() -> str:
+    if sys.stdin.isatty():
+        return str(typer.prompt("Query", hide_input=True, err=True))
+    query = sys.stdin.read().strip()
+    if "\n" in query:
+        raise UsageError("stdin has several lines, but a query has one; join them with OR")
+    return query
+
+
+def _erase(
+    invocation: Invocation, client: ErasureClient, plan: pb.ErasurePlan, wait_s: float
+) -> None:
+    output, effects = invocation.output, reports.effects(plan)
+    # The output of a script often ends up in a log, where samples would leak the text again.
+    shows_samples = invocation.dry_run or not invocation.assume_yes
+    reports.show_plan(output, plan, shows_samples=shows_samples)
+    if invocation.dry_run or not effects:
+        output.note(f"would erase {effects}" if effects else "no record matches; nothing was erased")
+        output.show(reports.plan_document(plan))
+        return
+    invocation.confirm(f"Erase {effects}? This cannot be undone.")
+    number = client.erase(plan)
+    output.note(f"erasure {number} has begun, and continues if this command stops")
+    status, has_archive = _wait(invocation, client, number, wait_s)
+    if status.is_complete and output.prints_tables:
+        places = "all replicas, the archive and its backup" if has_archive else "all replicas"
+        output.line(f"erased {effects} from {places}")
+    output.show(reports.status_document(status))
+    reports.show_other_copies(output, status, has_archive=has_archive)
+    if not status.is_complete:
+        raise CommandError(
+            f"erasure {number} is not complete yet: it waits for "
+            f"{'; '.join(reports.obstacles(status))}; `millstream erase status` shows its progress"
+        )
+
+
+def _wait(
+    invocation: Invocation, client: ErasureClient, number: int, wait_s: float
+) -> tuple[pb.ErasureStatus, bool]:
+    """Return the last status, and whether the cluster has an archive."""
+    started_s = changed_s = monotonic()
+    last = shown = ""
+    while True:
+        listing = client.list_erasures()
+        status = next((each for each in listing.erasures if each.number == number), None)
+        if status is None:
+            raise CommandError(f"you may no longer describe the topics of erasure {number}")
+        if status.is_complete or monotonic() >= started_s + wait_s:
+            return status, listing.has_archive
+        if (text := "; ".join(reports.obstacles(status))) != last:
+            last, changed_s = text, monotonic()
+        elif text != shown and monotonic() >= changed_s + _PATIENCE_S:
+            shown = text
+            invocation.output.note(f"waiting for {text}")
+        sleep(_POLL_S)

@@ -1,0 +1,1 @@
+"""The calls and the output of ``millstream erase``."""

@@ -1,0 +1,75 @@
+"""Calls `ErasureService` with the SDK's connections, credentials and retries."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import grpc
+
+from millstream import TimedOutError
+from millstream._client.async_client import AsyncClient
+from millstream._client.loop_thread import LoopThread
+from millstream._client.methods import Method
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream.v1 import erasure_service_pb2_grpc as pb_grpc
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Progress
+
+_SERVICE = "/millstream.v1.ErasureService"
+_ERASE = Method(f"{_SERVICE}/Erase", pb.EraseRequest, pb.EraseResponse)
+_LIST = Method(f"{_SERVICE}/ListErasures", pb.ListErasuresRequest, pb.ListErasuresResponse)
+_SILENCE_S = 30.0
+
+
+class ErasureClient:
+    """The methods raise MillstreamError."""
+
+    def __init__(self, invocation: Invocation, client: AsyncClient, thread: LoopThread) -> None:
+        self._output = invocation.output
+        self._client = client
+        self._thread = thread
+        # Only the broker that has created a plan knows it.
+        self._address = ""
+
+    def plan(self, request: pb.PlanErasureRequest) -> pb.ErasurePlan:
+        """Find the matching records, and show the progress of the scan."""
+        with self._output.progress("scanning", 100, "%") as bar:
+            return self._thread.run(self._plan(request, bar))
+
+    async def _plan(self, request: pb.PlanErasureRequest, bar: Progress) -> pb.ErasurePlan:
+        client = self._client
+        self._address = address = client.addresses.current()
+        call = pb_grpc.ErasureServiceStub(client.channel(address)).PlanErasure(request)
+        responses = aiter(call)
+        try:
+            while True:
+                async with asyncio.timeout(_SILENCE_S):
+                    response = await anext(responses)
+                if response.HasField("plan"):
+                    return response.plan
+                bar.set(100 * response.partitions_done // max(1, response.partitions_total))
+        except grpc.RpcError as error:
+            raise client.reachability.error(address, error) from None
+        except TimeoutError:
+            message = f"{address} stopped responding, and nothing was erased"
+            raise TimedOutError(message, indeterminate=False) from None
+
+    def erase(self, plan: pb.ErasurePlan) -> int:
+        """Begin the erasure of the last plan, and return its number."""
+        request = pb.EraseRequest(plan_id=plan.plan_id, topics=sorted(plan.record_counts))
+        return self._thread.run(self._client.call(_ERASE, request, address=self._address)).number
+
+    def list_erasures(self) -> pb.ListErasuresResponse:
+        """Return the progress of all erasures."""
+        return self._thread.run(self._client.call(_LIST, pb.ListErasuresRequest()))
+
+
+@contextmanager
+def connect(invocation: Invocation) -> Iterator[ErasureClient]:
+    """Provide a connected client."""
+    client, thread = AsyncClient(invocation.client_config()), LoopThread()
+    thread.begin(client.start())
+    try:
+        yield ErasureClient(invocation, client, thread)
+    finally:
+        thread.end(client.close())

@@ -1,0 +1,122 @@
+"""Shows the plan and the progress of an erasure."""
+
+from typing import Any
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_server.cli.invocation.output import Column, Output, Table
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_timestamp
+
+_COLUMNS = (
+    Column("erasure", "number", right=True),
+    Column("confirmed", "confirmed"),
+    Column("topics", "topics"),
+    Column("records", "recordCount", right=True),
+    Column("state", "state"),
+)
+_REPLICAS_MAX = 6
+
+
+def effects(plan: pb.ErasurePlan) -> str:
+    """Name the things that a plan erases, or return an empty string if there are none."""
+    counts = {
+        "record": sum(plan.record_counts.values()),
+        "alert record": plan.alert_count,
+        "set-aside folder": len(plan.set_aside_folders),
+    }
+    return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
+
+
+def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> None:
+    """Print the matches and the warnings on stderr."""
+    for topic, count in sorted(plan.record_counts.items()):
+        if count:
+            output.note(f"{topic}: {counted(count, 'matching record')}")
+    for hit in plan.samples if shows_samples else ():
+        record = hit.record
+        place = f"{hit.topic}-{record.partition} offset {record.offset}"
+        output.note(f"  {place}: {visible(record.value_text)}")
+    for folder in plan.set_aside_folders:
+        output.warn(
+            f"a repair on broker {folder.node_id} has set aside {folder.path}, which cannot be "
+            "searched; the erasure deletes the whole folder"
+        )
+    for warning in plan.warnings:
+        output.warn(warning)
+
+
+def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:
+    """Return a plan for scripts, without the text of any record."""
+    return {
+        "recordCount": sum(plan.record_counts.values()),
+        "recordCounts": dict(sorted(plan.record_counts.items())),
+        "alertRecordCount": plan.alert_count,
+        "setAsideFolders": [
+            {"nodeId": folder.node_id, "path": folder.path} for folder in plan.set_aside_folders
+        ],
+    }
+
+
+def status_document(status: pb.ErasureStatus) -> dict[str, Any]:
+    """Return the progress of an erasure for scripts."""
+    return {
+        "number": status.number,
+        "confirmed": format_timestamp(status.created_ms),
+        "topics": list(status.topics),
+        "recordCount": status.record_count,
+        "state": "complete" if status.is_complete else "in progress",
+        "unfinishedBrokers": [
+            {"nodeId": broker.node_id, "replicas": list(broker.replicas), "problem": broker.problem}
+            for broker in status.unfinished_brokers
+        ],
+        "waitsForBackup": status.waits_for_backup,
+        "separateBackups": list(status.separate_backups),
+    }
+
+
+def obstacles(status: pb.ErasureStatus) -> list[str]:
+    """Name each thing that an erasure waits for, with the reason if one is known."""
+    found = []
+    for broker in status.unfinished_brokers:
+        replicas = ", ".join(broker.replicas[:_REPLICAS_MAX]) or "no replicas"
+        if len(broker.replicas) > _REPLICAS_MAX:
+            replicas += f" and {len(broker.replicas) - _REPLICAS_MAX} more"
+        found.append((f"broker {broker.node_id} ({replicas})", broker.problem))
+    if status.waits_for_backup:
+        found.append(("the continuous backup", status.backup_problem))
+    return [f"{name}: {problem}" if problem else name for name, problem in found]
+
+
+def show_erasures(output: Output, listing: pb.ListErasuresResponse) -> None:
+    """Print a table of erasures, followed by their remaining work."""
+    footer = []
+    for status in listing.erasures:
+        footer += [f"erasure {status.number} waits for {text}" for text in obstacles(status)]
+        footer += [f"erasure {status.number}: {text}" for text in _backup_advice(status)]
+    rows = list(map(status_document, listing.erasures))
+    output.show(rows, Table(_COLUMNS, rows, empty="No erasures.", footer=footer))
+
+
+def show_other_copies(output: Output, status: pb.ErasureStatus, *, has_archive: bool) -> None:
+    """Name the copies that the cluster cannot reach."""
+    for text in _backup_advice(status):
+        output.warn(text)
+    versions = "a bucket's old object versions, " if has_archive or status.separate_backups else ""
+    output.note(
+        f"an erasure cannot reach {versions}disk snapshots, the senders' files, or the copies "
+        "that consumers and alert destinations have received"
+    )
+
+
+def _backup_advice(status: pb.ErasureStatus) -> list[str]:
+    advice = [
+        f"a separate backup may still have the records; `millstream backup {url}` erases them"
+        for url in status.separate_backups
+    ]
+    if status.restored_backup:
+        advice.append(
+            f"this cluster was restored from {status.restored_backup}, which it never changes; "
+            "delete that backup, or erase the records in the original cluster too"
+        )
+    return advice
