@@ -58,6 +58,12 @@ class ErasedOffsets:
         """Return True if an offset from ``start`` to before ``end`` is erased in any epoch."""
         return any(_overlapping(runs, start, end) for runs in self._by_epoch.values())
 
+    def overlapping(self, start: int, end: int) -> "ErasedOffsets":
+        """Return the runs that have an offset from ``start`` to before ``end``."""
+        return ErasedOffsets(
+            run for runs in self._by_epoch.values() for run in _overlapping(runs, start, end)
+        )
+
     def within(self, start: int, end: int, leader_epoch: int) -> list[int]:
         """Return the erased offsets of a batch that covers ``start`` to before ``end``."""
         return [
