@@ -129,7 +129,7 @@ class ErasurePlan(_message.Message):
     plan_id: _builtins.bytes
     """Identifies the plan for `Erase`."""
     alert_count: _builtins.int
-    """Number of alert groups and events whose values match the query. They are erased too."""
+    """Number of records in the alert topics whose group values match the query. They are erased too."""
     @_builtins.property
     def record_counts(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Number of matching records by topic name, for every selected topic."""
@@ -220,23 +220,21 @@ Global___EraseRequest: _TypeAlias = EraseRequest  # noqa: Y015
 
 @_typing.final
 class EraseResponse(_message.Message):
-    """The cluster finishes the erasures by itself."""
+    """The cluster finishes the erasure by itself."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    NUMBERS_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Number of the erasure, followed by that of the alerts' erasure if there is one."""
-
+    NUMBER_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """Number of the erasure."""
     def __init__(
         self,
         *,
-        numbers: _abc.Iterable[_builtins.int] | None = ...,
+        number: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["numbers", b"numbers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["number", b"number"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -302,8 +300,9 @@ class ErasureStatus(_message.Message):
     WAITS_FOR_BACKUP_FIELD_NUMBER: _builtins.int
     SEPARATE_BACKUPS_FIELD_NUMBER: _builtins.int
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
+    RESTORED_BACKUP_FIELD_NUMBER: _builtins.int
     number: _builtins.int
-    """Counts the erasures, from 1."""
+    """Increases with each erasure."""
     created_ms: _builtins.int
     """When it was confirmed, milliseconds since 1970 UTC."""
     record_count: _builtins.int
@@ -314,6 +313,8 @@ class ErasureStatus(_message.Message):
     """True while the continuous backup may have the records."""
     backup_problem: _builtins.str
     """Why the continuous backup makes no progress, if a reason is known."""
+    restored_backup: _builtins.str
+    """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of its topics, except deleted ones."""
@@ -324,7 +325,7 @@ class ErasureStatus(_message.Message):
 
     @_builtins.property
     def separate_backups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """URLs of the backups that the cluster cannot change, and that may have the records."""
+        """URLs of the separate backups that may have the records."""
 
     def __init__(
         self,
@@ -338,10 +339,11 @@ class ErasureStatus(_message.Message):
         waits_for_backup: _builtins.bool = ...,
         separate_backups: _abc.Iterable[_builtins.str] | None = ...,
         backup_problem: _builtins.str = ...,
+        restored_backup: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "number", b"number", "record_count", b"record_count", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -132,7 +132,7 @@ class FindAlertCopiesResponse(_message.Message):
     COUNT_FIELD_NUMBER: _builtins.int
     SIMILAR_FIELDS_FIELD_NUMBER: _builtins.int
     count: _builtins.int
-    """Number of matching groups or events."""
+    """Number of matching rules or events."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """The records to erase."""
@@ -375,6 +375,7 @@ class DescribeErasingResponse(_message.Message):
     SET_ASIDE_FOLDERS_FIELD_NUMBER: _builtins.int
     PROBLEMS_FIELD_NUMBER: _builtins.int
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
+    FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
     @_builtins.property
@@ -385,16 +386,21 @@ class DescribeErasingResponse(_message.Message):
     def problems(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]:
         """Why its passes fail, by the number of the erasure."""
 
+    @_builtins.property
+    def follow_ups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The erasures whose copies in the alert topics it has yet to find."""
+
     def __init__(
         self,
         *,
         set_aside_folders: _abc.Iterable[_builtins.str] | None = ...,
         problems: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         backup_problem: _builtins.str = ...,
+        follow_ups: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "follow_ups", b"follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

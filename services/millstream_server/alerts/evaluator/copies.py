@@ -75,7 +75,9 @@ async def _count_in_state(context: AlertContext, groups: ErasedGroups) -> int:
                 event = decode(record.value, Event)
                 if groups.has_alert(event.rule, event.alert):
                     keys.add(record.key)
-            elif record.key.startswith(RULE) and groups.remove_from(decode(record.value, RuleState)):
+            elif record.key.startswith(RULE) and groups.remove_from(
+                decode(record.value, RuleState)
+            ):
                 keys.add(record.key)
             await asyncio.sleep(0)
     return len(keys)

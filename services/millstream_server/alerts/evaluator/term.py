@@ -41,7 +41,13 @@ _LISTED_MAX, _ALL_LISTED_MAX = 100, 1000
 class Term:
     """Loads the state, and then evaluates, stores and publishes until it is cancelled."""
 
-    def __init__(self, context: AlertContext, leader_epoch: int, up_since_ms: int, erased: ErasedGroups | None = None) -> None:
+    def __init__(
+        self,
+        context: AlertContext,
+        leader_epoch: int,
+        up_since_ms: int,
+        erased: ErasedGroups | None = None,
+    ) -> None:
         """``up_since_ms`` is the time at which the broker started. The term begins by storing
         the whole state again without the ``erased`` groups, if there are any."""
         self._erased = erased

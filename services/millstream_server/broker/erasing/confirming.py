@@ -10,7 +10,11 @@ from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
-from millstream_server.broker.erasing.alert_copies import alert_topics, find_alert_copies, follow_up_id
+from millstream_server.broker.erasing.alert_copies import (
+    alert_topics,
+    find_alert_copies,
+    follow_up_id,
+)
 from millstream_server.broker.erasing.context import ErasingContext
 from millstream_server.broker.erasing.ledger import Ledger
 from millstream_server.broker.erasing.planning import Plan
@@ -29,7 +33,9 @@ _RETRY_S = 5.0
 class Plans:
     """Clients never supply offsets, so an erasure can name only records that existed."""
 
-    def __init__(self, context: ErasingContext, ledger: Ledger, follow_ups: dict[int, asyncio.Task[None]]) -> None:
+    def __init__(
+        self, context: ErasingContext, ledger: Ledger, follow_ups: dict[int, asyncio.Task[None]]
+    ) -> None:
         """``follow_ups`` receives the tasks that erase copies in alerts, by erasure number."""
         self._context = context
         self._ledger = ledger

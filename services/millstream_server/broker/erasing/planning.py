@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.metadata_version import check_backups_allowed
+from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
 from millstream_server.broker.erasing.alert_copies import find_alert_copies
@@ -39,7 +40,10 @@ class Plan:
         context = self._context
         await context.routing.refresh()
         check_backups_allowed(context.image.metadata_version)
-        candidates, log_topics = await self._candidates(), context.replicas.context.config.log_topics
+        candidates, log_topics = (
+            await self._candidates(),
+            context.replicas.context.config.log_topics,
+        )
         targets, warnings = select_targets(
             self.wanted.topics, candidates, context.image, log_topics, access
         )
@@ -65,13 +69,15 @@ class Plan:
                 topic.name,
                 topic.topic_id,
                 range(len(topic.partitions)),
-                is_compacted=ISCOMPACT,
+                is_compacted=settings(topic.configs, broker.config.topic_defaults).cleanup_compact,
             )
             for topic in image.topics.values()
             if not topic.internal
         ]
         return existing + [
-            Target(topic.name, topic_id, [each.partition for each in topic.partitions], is_deleted=True)
+            Target(
+                topic.name, topic_id, [each.partition for each in topic.partitions], is_deleted=True
+            )
             for topic in (point.topics if point else ())
             if (topic_id := bytes.fromhex(topic.topic_id)) not in image.topics
         ]
@@ -87,7 +93,9 @@ class Plan:
             summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
             self.progress.partitions_done += 1
 
-    async def _scan_partition(self, target: Target, partition: int) -> broker_pb.FindMatchesResponse:
+    async def _scan_partition(
+        self, target: Target, partition: int
+    ) -> broker_pb.FindMatchesResponse:
         context = self._context
         request = broker_pb.FindMatchesRequest(
             wanted=self.wanted,
@@ -104,7 +112,9 @@ class Plan:
             )
         except ServiceError as error:
             message = f"cannot scan {target.name}-{partition}, so nothing was erased"
-            raise ServiceError(error.reason, f"{message}: {error.message}", indeterminate=False) from None
+            raise ServiceError(
+                error.reason, f"{message}: {error.message}", indeterminate=False
+            ) from None
         return found
 
     async def _find_other_copies(self) -> None:

@@ -22,7 +22,14 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import Erasure
 from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
 from millstream_server.logs.queries.workers import Workers
-from millstream_server.runtime.rpc.access import ANY_TOPIC, CLUSTER, Operation, Resource, always, topics
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    always,
+    topics,
+)
 from millstream_server.runtime.rpc.audit import Audit, listed
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.runtime.rpc.rows import Row, Service

@@ -88,7 +88,9 @@ def _erase(
     shows_samples = invocation.dry_run or not invocation.assume_yes
     reports.show_plan(output, plan, shows_samples=shows_samples)
     if invocation.dry_run or not effects:
-        output.note(f"would erase {effects}" if effects else "no record matches; nothing was erased")
+        output.note(
+            f"would erase {effects}" if effects else "no record matches; nothing was erased"
+        )
         output.show(reports.plan_document(plan))
         return
     invocation.confirm(f"Erase {effects}? This cannot be undone.")
