@@ -28,6 +28,7 @@ from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
 from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE, DiskServicer
+from millstream_server.broker.erasing.servicer import Erasing
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.forwarding.peers import Peers
@@ -90,6 +91,7 @@ from millstream_server.storage.writer import DirectoryWriter
 if TYPE_CHECKING:
     from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.store.interface import ObjectStore
+    from millstream_server.broker.wiping.wiper import Wiper
 
 _log = structlog.get_logger()
 # File descriptors reserved for other files: two for each sync thread, and some spares.
@@ -331,6 +333,7 @@ class BrokerApp:
             self.path,
         )
         self._attach_alerts(search, authorizer)
+        self._attach_erasing(routing, compaction_thread)
         if context.archive is not None:
             self._attach_archive(context.archive)
         self._watch_disk()
@@ -398,6 +401,24 @@ class BrokerApp:
         )
         self._registry.register(self._evaluation)
 
+    def _attach_erasing(self, routing: Routing, thread: Executor) -> None:
+        def create_wiper() -> "Wiper":
+            from millstream_server.broker.wiping.wiper import Wiper
+
+            pools = self._search_workers, self._conversion_workers
+            return Wiper(self.replicas, self._sealing.rewriting, thread, pools)
+
+        self.replicas.erasures = self._erasing = Erasing(
+            self.replicas,
+            appender=self.appender,
+            routing=routing,
+            peers=self._peers,
+            random=self._random,
+            workers=self._search_workers,
+            evaluation=self._evaluation,
+            create_wiper=create_wiper,
+        )
+
     def _watch_disk(self) -> None:
         self._disk_servicer = DiskServicer(self.replicas, self.offsets)
         self._disk_limit = limit = DiskLimit(self.replicas, self._peers, self._disk_servicer)
@@ -425,6 +446,7 @@ class BrokerApp:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
         self._backups.register(table)
+        self._erasing.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
             MONITORING_SERVICE,
@@ -446,6 +468,7 @@ class BrokerApp:
                 self._leader.image_changed,
                 self._keeper.image_changed,
                 self._evaluation.image_changed,
+                self._erasing.image_changed,
             )
         ]
         self._tasks = [
@@ -564,6 +587,7 @@ class BrokerApp:
         self._leader.stop()
         for unsubscribe in self._unsubscribe:
             unsubscribe()
+        await self._erasing.close()
         await self._evaluation.close()
         for task in self._tasks:
             task.cancel()

@@ -232,6 +232,7 @@ COMMANDS: Sequence[Command | Group] = (
         "Create certificates for development.",
         (Command("init", "tls:init", Access.LOCAL),),
     ),
+    Command("erase", "erase:erase", Access.CONFIRM),
     Command("whoami", "whoami:whoami", Access.READ),
     Command("health", "health:health", Access.READ),
     Command("format", "node:format_", Access.LOCAL),
