@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import structlog
 
@@ -34,6 +34,9 @@ from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
+
+if TYPE_CHECKING:
+    from millstream_server.broker.restoring.restorer import Restorer
 
 _log = structlog.get_logger()
 # The number of partitions that are processed together. It is large enough to share syncs, and small
@@ -77,6 +80,7 @@ class Reconciler:
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
         self._orphans_reported = False
+        self._restorer: Restorer | None = None
         self._default_retention = self._context.cluster.retention.topic_configs
 
     def image_changed(self, delta: Delta) -> None:
@@ -115,7 +119,10 @@ class Reconciler:
         self._wake.set()
 
     def _log_failed(self, replica: Replica) -> None:
-        self._changed[replica.state.topic_id, replica.state.number] = None
+        self._queue(replica.log.key)
+
+    def _queue(self, key: _Key) -> None:
+        self._changed[key] = None
         self._wake.set()
 
     def try_again(self) -> None:
@@ -127,6 +134,13 @@ class Reconciler:
 
     async def run(self) -> None:
         """Apply the queued changes until the task is cancelled."""
+        try:
+            await self._apply_changes()
+        finally:
+            if self._restorer is not None:
+                await self._restorer.close()
+
+    async def _apply_changes(self) -> None:
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -157,7 +171,7 @@ class Reconciler:
             topic, state = self.image.topics.get(key[0]), self.image.partition(*key)
             if topic is None or state is None or self._node_id not in state.replicas:
                 continue
-            if key not in directory.logs:
+            if key not in directory.logs and key not in self.image.backups.sources:
                 with suppress(Exception):
                     missing.append((key, self._log_config(topic, state)))
 
@@ -214,6 +228,8 @@ class Reconciler:
                 await self._mark(key)
             return
         if replica is None:
+            if self._awaits_seed(topic, state):
+                return
             replica = await self._open(topic, state)
         else:
             self._configure(replica, topic)
@@ -222,7 +238,8 @@ class Reconciler:
         if self._may_truncate(key, state):
             replica = await self._truncate_corrupt(replica, topic, state)
         elif isinstance(replica.log.failure, LogDamagedError):
-            replica = await self._repair(replica, topic, state)
+            if (replica := await self._repair(replica, topic, state)) is None:
+                return
         elif self._node_id in state.last_known_elr and state.leader_id is None:
             # The controller elects the longest log after all of the last ISR and ELR members have
             # reported (invariant 7, unclean restarts).
@@ -234,12 +251,26 @@ class Reconciler:
         else:
             self._follow(replica, state)
 
+    def _awaits_seed(self, topic: TopicState, state: PartitionState) -> bool:
+        """Begin to restore a replica that has a restore source. Return True if its log cannot be
+        opened yet, in which case the restorer queues the partition later."""
+        key = (topic.topic_id, state.number)
+        if self._restorer is None:
+            if key not in self.image.backups.sources:
+                return False
+            from millstream_server.broker.restoring.restorer import Restorer
+
+            self._restorer = Restorer(self._replicas, self._upkeep, on_seeded=self._queue)
+        return self._restorer.awaits_seed(key, self._log_config(topic, state))
+
     async def _mark(self, key: _Key) -> None:
         """Mark the log as corrupt on the disk, in case the process exits before the repair is
         complete. Raises StorageError."""
         await run_job(self._upkeep, partial(self._context.directory.mark_damaged_log, *key))
 
-    async def _repair(self, replica: Replica, topic: TopicState, state: PartitionState) -> Replica:
+    async def _repair(
+        self, replica: Replica, topic: TopicState, state: PartitionState
+    ) -> Replica | None:
         """Repair a corrupt log. It never leads and is not truncated (invariant 34, recovery)."""
         try:
             await self._mark((topic.topic_id, state.number))
@@ -250,9 +281,9 @@ class Reconciler:
 
     async def _leave_damaged(
         self, replica: Replica, topic: TopicState, state: PartitionState
-    ) -> Replica:
+    ) -> Replica | None:
         """Have a corrupt replica removed from the ISR and the ELR. Once the image shows this, set
-        its log aside and replicate the partition again.
+        its log aside and replicate the partition again. Return None if it must first be seeded.
 
         The corruption is reported even if the replica is in neither set, because its leader may be
         proposing to add it to the ISR on the basis of its old log. The report increments the
@@ -281,7 +312,7 @@ class Reconciler:
         _log.warning(
             "corrupt log moved aside, replicating from the leader", **self._log_fields(key)
         )
-        return await self._open(topic, state)
+        return None if self._awaits_seed(topic, state) else await self._open(topic, state)
 
     def _may_truncate(self, key: _Key, state: PartitionState) -> bool:
         """Return True if this replica was elected although the image listed its log as corrupt.

@@ -25,8 +25,14 @@ class OlderSegment(NamedTuple):
     renames: Sequence[tuple[str, str]]
 
 
+def base_offset_in(log: LogFiles, path: str) -> int:
+    """Return the first offset in a file of batches. Raises CorruptSegmentError and OSError."""
+    with closing(log.directory.files.open(path, read_only=True)) as file:
+        return next(walk_headers(file, 0, file.size())).header.base_offset
+
+
 def load_segment(log: LogFiles, name: SegmentName, paths: Sequence[str]) -> OlderSegment:
-    """Sync and index a segment file, or an outline with its Parquet file and search index. The
+    """Index a synced segment file, or an outline with its Parquet file and search index. The
     search index may be missing. Raises CorruptSegmentError and OSError."""
     files = log.directory.files
     segment, others = Segment(files, log.path, name), []
@@ -36,9 +42,6 @@ def load_segment(log: LogFiles, name: SegmentName, paths: Sequence[str]) -> Olde
         if files.exists(paths[2]):
             others.append((paths[2], segment.search_index_path))
     renames = [*others, (paths[0], segment.store.path)]
-    for path, _ in renames:
-        with closing(files.open(path)) as file:
-            file.sync()
     segment.offset_index.clear()
     segment.time_index.clear()
     with closing(files.open(paths[0], read_only=True)) as file:

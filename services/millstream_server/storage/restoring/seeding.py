@@ -114,3 +114,4 @@ class LogSeed:
         """Remove the files, unless they were committed."""
         if self._folder:
             self._files.remove_tree(self._folder)
+            self._folder = ""
