@@ -25,6 +25,14 @@ _COLUMNS = (
 
 def restore(
     invocation: Invocation,
+    action: Annotated[
+        str,
+        typer.Argument(
+            metavar="status",
+            help="Show which topics still depend on a backup. The exit code is 1 if a missing "
+            "object or another problem blocks a restore.",
+        ),
+    ] = "",
     url: Annotated[
         str,
         typer.Option(
@@ -62,7 +70,13 @@ def restore(
 
         millstream restore --from file:///mnt/backup --data restored
         millstream restore --topic orders --as orders-restored
+        millstream restore status
     """
+    if action:
+        if action != "status" or any((url, data, topic, new_name, backup)):
+            raise UsageError("use `restore status` by itself, and pass a backup with --from")
+        _show_status(invocation)
+        return
     if bool(data) == bool(topic):
         raise UsageError("pass either --from URL --data FOLDER, or --topic NAME")
     if not url and (data or backup):
@@ -104,11 +118,7 @@ def _restore_topic(invocation: Invocation, url: str, backup: str, topic: str, na
     output.show({"name": name, **_document(response)})
 
 
-def status(invocation: Invocation) -> None:
-    """Show which topics still depend on a backup.
-
-    The exit code is 1 if a missing object or another problem blocks a restore.
-    """
+def _show_status(invocation: Invocation) -> None:
     response = _call(invocation, "DescribeRestores")
     output = invocation.output
     if response.origin_url:
