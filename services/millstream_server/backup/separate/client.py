@@ -1,0 +1,87 @@
+"""Calls `BackupService` with a client's connections and credentials."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import grpc
+from msgspec import json
+
+from millstream import MillstreamError
+from millstream._client.async_client import AsyncClient
+from millstream._client.methods import Method
+from millstream.v1 import backup_service_pb2 as pb
+from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.backup.rounds.cut import Cut
+from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.wire import read_erasures
+from millstream_server.runtime.rpc.errors import error_of
+
+#: The time for calls that wait for a round, for the archive, or for a worker of low priority. The
+#: client's request.timeout.ms must allow it. The client notices a dead broker much sooner.
+LONG_CALL_MS = 3_600_000
+
+
+class BackupClient:
+    """Implements ``Cuts``. The methods raise ServiceError, whose cause may be the SDK's error."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        """The client should retry only a few times, because a round must find the new leaders."""
+        self._client = client
+
+    async def begin(self, url: str, *, validate_only: bool = False) -> pb.BeginBackupResponse:
+        """Begin a separate backup, or wait for a round of the continuous one."""
+        request = pb.BeginBackupRequest(url=url, validate_only=validate_only)
+        response: pb.BeginBackupResponse = await self._call(request, timeout_ms=LONG_CALL_MS)
+        return response
+
+    async def take(self, *, is_final: bool) -> Cut:
+        """Capture the logs."""
+        return json.decode((await self._call(pb.TakeCutRequest(is_final=is_final))).cut, type=Cut)
+
+    async def renew(self, cut_id: bytes, *, release: bool) -> None:
+        """Postpone the expiry of a cut, or release it."""
+        await self._call(pb.RenewCutRequest(cut_id=cut_id, release=release))
+
+    async def finish(self, url: str, cut_ms: int, erasure: int) -> None:
+        """Record a complete backup in the cluster."""
+        await self._call(pb.FinishBackupRequest(url=url, cut_ms=cut_ms, erasure=erasure))
+
+    async def ask_leader(
+        self, node_id: int, request: pb.DescribeCapturedLogRequest | pb.ReadCapturedLogRequest
+    ) -> Any:
+        """Send a request to the broker that has captured a log."""
+        cluster = self._client.cluster
+        if not cluster.is_alive(node_id):
+            raise ServiceError(Reason.UNAVAILABLE, f"its leader, broker {node_id}, is down")
+        return await self._call(request, cluster.nodes[node_id].address, LONG_CALL_MS)
+
+    async def erasures(self, last_number: int) -> list[Erasure]:
+        """Return the erasures up to a number."""
+        with _as_service_error():
+            stub = ErasureServiceStub(self._client.channel(self._client.addresses.current()))
+            erasures = await read_erasures(stub)
+        if len(erasures) < last_number:
+            raise ServiceError(Reason.UNAVAILABLE, f"a broker lacks erasure {last_number}")
+        return erasures[:last_number]
+
+    async def _call(
+        self, request: Any, address: str | None = None, timeout_ms: int | None = None
+    ) -> Any:
+        name = request.DESCRIPTOR.name.removesuffix("Request")
+        path = f"/millstream.v1.BackupService/{name}"
+        method: Method[Any, Any] = Method(path, type(request), getattr(pb, f"{name}Response"))
+        with _as_service_error():
+            return await self._client.call(method, request, address=address, timeout_ms=timeout_ms)
+
+
+@contextmanager
+def _as_service_error() -> Iterator[None]:
+    try:
+        yield
+    except MillstreamError as error:
+        reason = Reason.__members__.get(error.code, Reason.UNAVAILABLE)
+        raise ServiceError(reason, error.message, error.details) from error
+    except grpc.RpcError as error:
+        raise error_of(error, with_address=True) from None

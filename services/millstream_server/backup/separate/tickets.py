@@ -1,0 +1,66 @@
+"""Orders concurrent runs on one backup, without locks, timeouts or conditional writes.
+
+A run stores a *ticket* with a new sequence number before it reads the newest point, and removes the
+ticket after it has published its own. Garbage is deleted only while no ticket could still become
+the newest point. The ticket of a killed run blocks nothing, because the next run has a higher one.
+"""
+
+from random import Random
+
+from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.backup.format.names import new_stem
+from millstream_server.backup.format.point import Point
+from millstream_server.backup.garbage import delete_all
+from millstream_server.backup.points import newest_point, published_names
+
+
+class Ticket:
+    """One run's ticket. The methods raise StoreError."""
+
+    def __init__(self, store: ObjectStore, root: str, random: Random) -> None:
+        self._store = store
+        self._root = root
+        self._random = random
+        self._folder = f"{root}/backups/tickets"
+        self._key = ""
+        #: The sequence number of this run's point.
+        self.sequence = 0
+
+    async def take(self) -> Point | None:
+        """Store the ticket, and return the point that this run continues."""
+        while True:
+            names = [*await self._tickets(), *await published_names(self._store, self._root)]
+            self.sequence = 1 + max(map(_sequence, names), default=0)
+            self._key = f"{self._folder}/{new_stem(self.sequence, self._random)}.ticket"
+            await self._store.put(self._key, b"\n")
+            previous = await newest_point(self._store, self._root)
+            if previous is None or previous.sequence < self.sequence:
+                return previous
+            await delete_all(self._store, [self._key])
+
+    async def later_point(self) -> Point | None:
+        """Return the point of a run that began after this one. It has all records that this run
+        must back up, and this run's objects may have been deleted."""
+        point = await newest_point(self._store, self._root)
+        return point if point is not None and point.sequence > self.sequence else None
+
+    async def release(self) -> Point | None:
+        """Remove the ticket, and return the newest point if all others may be deleted."""
+        await delete_all(self._store, [self._key])
+        newest = await newest_point(self._store, self._root)
+        tickets = await self._tickets()
+        if newest is None or any(_sequence(key) >= newest.sequence for key in tickets):
+            return None
+        await delete_all(self._store, tickets)
+        # Another run may have exchanged its ticket for a point just before the listing.
+        return newest if newest == await newest_point(self._store, self._root) else None
+
+    async def _tickets(self) -> list[str]:
+        listing = self._store.objects(self._folder)
+        return [listed.key async for listed in listing if _sequence(listed.key)]
+
+
+def _sequence(key: str) -> int:
+    stem = Stem.parse(key)
+    return stem.sequence if stem else 0

@@ -1,0 +1,165 @@
+"""Connects ``millstream backup`` to the cluster and the store. It needs the server's libraries."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from random import Random
+
+import structlog
+
+from millstream import MillstreamError
+from millstream._client.async_client import AsyncClient
+from millstream._client.config import ClientConfig
+from millstream.v1 import backup_service_pb2 as pb
+from millstream_protocol.errors import ServiceError
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.archive.store.location import parse_url
+from millstream_server.archive.store.opening import open_store
+from millstream_server.backup.format.point import Point
+from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.points import (
+    FoundBackup,
+    NoSingleBackupError,
+    find_backup,
+    newest_point,
+)
+from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
+from millstream_server.backup.separate.run import SeparateBackup
+from millstream_server.backup.verification import Verification, verify
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Output
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
+from millstream_server.sealing.stored_segments import local_rewriter
+
+_MIB = 1024 * 1024
+_RETRIES = 2
+_PROGRESS_S = 0.25
+_VERIFICATIONS_MAX = 3
+
+
+@dataclass(frozen=True)
+class BackupResult:
+    """A backup after a run of the command."""
+
+    url: str
+    root: str
+    time_ms: int
+    size_bytes: int
+    stale_partition_count: int
+    # Only the brokers know these for the continuous backup.
+    uploaded_bytes: int | None = None
+    problems: list[str] = field(default_factory=list)
+
+
+def back_up(invocation: Invocation, url: str) -> BackupResult:
+    """Bring a backup up to date, unless this is a dry run."""
+    if not structlog.is_configured():  # The copier's warnings would go to stdout.
+        configure_logging("console", "warning")
+    config = replace(invocation.client_config(), request_timeout_ms=LONG_CALL_MS, retries=_RETRIES)
+    try:
+        return asyncio.run(_back_up(invocation, config, url))
+    except ServiceError as error:
+        if isinstance(error.__cause__, MillstreamError):
+            raise error.__cause__ from None
+        raise CommandError(f"{error.message}; see `millstream health`") from error
+
+
+async def _back_up(invocation: Invocation, config: ClientConfig, url: str) -> BackupResult:
+    connections = AsyncClient(config)
+    await connections.start()
+    try:
+        client = BackupClient(connections)
+        begun = await client.begin(url, validate_only=True)
+        if not (begun.is_continuous or invocation.dry_run):
+            _create_folder(url)
+            async with _opened(url) as store:
+                # The cluster remembers the URL, so a mistake must show first.
+                await store.folders("")
+                return await _copy(invocation.output, client, await client.begin(url), store)
+        if not invocation.dry_run:
+            begun = await client.begin(url)
+        return BackupResult(
+            begun.url, begun.root, begun.cut_ms, begun.size_bytes, begun.stale_partition_count
+        )
+    finally:
+        await connections.close()
+
+
+def _create_folder(url: str) -> None:
+    """Create a private folder, but not its parent, which may be a share that is not mounted."""
+    if (location := parse_url(url)).scheme == "file":
+        with suppress(FileExistsError, FileNotFoundError):  # The store explains a missing folder.
+            Path(location.path).mkdir(mode=0o700)
+
+
+async def _copy(
+    output: Output, client: BackupClient, begun: pb.BeginBackupResponse, store: ObjectStore
+) -> BackupResult:
+    async def show_progress() -> None:
+        with output.progress("Backing up", None, "MiB") as progress:
+            while progress.is_shown:
+                progress.set(store.counters.uploaded_bytes // _MIB)
+                await asyncio.sleep(_PROGRESS_S)
+
+    showing = asyncio.create_task(show_progress())
+    try:
+        backup = SeparateBackup(client, begun, store, Random(), local_rewriter(BackupLoader(store)))
+        point, problems = await backup.run()
+    finally:
+        showing.cancel()
+    return BackupResult(
+        begun.url,
+        begun.root,
+        point.cut_ms,
+        _size_bytes(point),
+        len(problems),
+        store.counters.uploaded_bytes,
+        [f"{topic}:{number}: {text}" for (topic, number), text in sorted(problems.items())],
+    )
+
+
+def verify_backup(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
+    """Check the newest point of a backup."""
+    return asyncio.run(_verify_newest(output, url, choice))
+
+
+async def _verify_newest(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
+    async with _opened(url) as store:
+        found = await find_backup(store, choice)
+        result = await _verify(output, store, found)
+        for _ in range(_VERIFICATIONS_MAX - 1):
+            # A running backup may have deleted objects that it has replaced.
+            newest = await newest_point(store, found.root) if result.problems else None
+            if newest is None or newest == found.point:
+                break
+            found = found._replace(point=newest)
+            result = await _verify(output, store, found)
+        return found, result
+
+
+async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Verification:
+    with output.progress("Verifying", _size_bytes(found.point) // _MIB, "MiB") as bar:
+        loader = BackupLoader(store)
+        return await verify(loader, *found, asyncio.to_thread, lambda done: bar.set(done // _MIB))
+
+
+def _size_bytes(point: Point) -> int:
+    return sum(backup.size_bytes for topic in point.topics for backup in topic.partitions)
+
+
+@asynccontextmanager
+async def _opened(url: str) -> AsyncIterator[ObjectStore]:
+    try:
+        store = open_store(url)
+        try:
+            yield store
+        finally:
+            await store.close()
+    except StoreError as error:
+        raise CommandError(f"{error}; {error.action}") from error
+    except NoSingleBackupError as error:
+        raise CommandError(str(error)) from error

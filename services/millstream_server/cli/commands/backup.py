@@ -1,0 +1,140 @@
+"""``millstream backup``: takes and verifies backups."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.failures import CommandError, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.server_extra import require_server
+from millstream_server.runtime.text.quantities import counted, format_size
+from millstream_server.runtime.text.time_formats import format_timestamp
+
+_PROBLEMS_SHOWN = 20
+
+
+def create(
+    invocation: Invocation,
+    url: Annotated[
+        str,
+        typer.Argument(
+            metavar="URL",
+            help="A folder on this machine, or a bucket. The default is the cluster's archive.",
+        ),
+    ] = "",
+) -> None:
+    """Back up the running cluster.
+
+    The backup has all topics, committed offsets, users and rules. Another backup to the same URL
+    uploads only what is new. The command writes the objects itself, with the credentials and
+    `$AWS_ENDPOINT_URL` of its environment. The exit code is 1 if a partition could not be copied.
+
+        millstream backup file:///mnt/backup
+        millstream backup s3://backups/logs
+    """
+    url = url and _checked(url)
+    from millstream_server.cli.admin.backups import back_up
+
+    output, result = invocation.output, back_up(invocation, url)
+    if invocation.dry_run:
+        output.note(f"would back up the cluster to {result.url}")
+        return
+    uploaded = result.uploaded_bytes
+    output.note(
+        f"backed up the cluster to {result.url} as of {format_timestamp(result.time_ms)}: "
+        f"{format_size(result.size_bytes)} of records"
+        + ("" if uploaded is None else f", {format_size(uploaded)} uploaded")
+    )
+    output.show(
+        {
+            "url": result.url,
+            "backup": result.root,
+            "timeMs": result.time_ms,
+            "sizeBytes": result.size_bytes,
+            "uploadedBytes": uploaded,
+            "stalePartitionCount": result.stale_partition_count,
+            "problems": result.problems,
+        }
+    )
+    _warn(invocation, result.problems)
+    if count := result.stale_partition_count:
+        raise CommandError(
+            f"the backup lacks the newest records of {counted(count, 'partition')}; "
+            "see `millstream health`, and then back up again"
+        )
+
+
+def verify(
+    invocation: Invocation,
+    url: Annotated[
+        str, typer.Argument(metavar="URL", help="The backup, or a cluster's `archive.url`.")
+    ],
+    backup: Annotated[
+        str, typer.Option("--backup", metavar="ID", help="Choose a backup if the URL has several.")
+    ] = "",
+) -> None:
+    """Check every manifest and checksum of a backup.
+
+    The command reads the whole backup, and needs no cluster. The exit code is 1 if an object is
+    missing or corrupt.
+    """
+    url = _checked(url)
+    from millstream_server.cli.admin.backups import verify_backup
+
+    output = invocation.output
+    (root, point), result = verify_backup(output, url, backup)
+    problems = [
+        f"{problem.topic}:{problem.partition}, offsets {problem.offsets.start} to "
+        f"{max(problem.offsets.start, problem.offsets.stop - 1)}: {problem.message}"
+        for problem in result.problems
+    ]
+    output.show(
+        {
+            "url": url,
+            "backup": root,
+            "timeMs": point.cut_ms,
+            "partitionCount": result.partition_count,
+            "objectCount": result.object_count,
+            "sizeBytes": result.size_bytes,
+            "problems": problems,
+        }
+    )
+    stale = [
+        f"{folder.topic}:{folder.partition} was last copied at {format_timestamp(since_ms)}"
+        for folder, partition in point.partitions(root)
+        if (since_ms := partition.stale_since_ms)
+    ]
+    _warn(invocation, problems + stale)
+    if problems:
+        raise CommandError(
+            f"the backup has {counted(len(problems), 'missing or corrupt object')}; restore the "
+            "objects from another copy, or back up to a new URL"
+        )
+    output.note(
+        f"the backup of {format_timestamp(point.cut_ms)} is intact: "
+        f"{counted(result.partition_count, 'partition')}, "
+        f"{counted(result.object_count, 'object')}, {format_size(result.size_bytes)}"
+    )
+
+
+def _checked(url: str) -> str:
+    """Return a valid URL. A path needs a slash, so that a mistyped subcommand is not a folder."""
+    require_server()
+    from millstream_server.archive.store.location import parse_url
+
+    if "/" in url and ":" not in url:
+        url = Path(url).resolve().as_uri()
+    try:
+        parse_url(url)
+    except ValueError as error:
+        message = str(error).replace("archive.endpoint", "$AWS_ENDPOINT_URL")
+        raise UsageError(f"the URL {message}; see `millstream backup --help`") from None
+    return url.rstrip("/")
+
+
+def _warn(invocation: Invocation, problems: list[str]) -> None:
+    for problem in problems[:_PROBLEMS_SHOWN]:
+        invocation.output.warn(problem)
+    if len(problems) > _PROBLEMS_SHOWN:
+        invocation.output.warn(f"and {len(problems) - _PROBLEMS_SHOWN} more")
