@@ -4,6 +4,7 @@ from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as alert_pb_grpc
+from millstream_protocol.v1 import broker_erasure_service_pb2_grpc as erasure_pb_grpc
 from millstream_protocol.v1 import capture_service_pb2_grpc as capture_pb_grpc
 from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
@@ -55,6 +56,13 @@ class Peers:
         """Stub of the leader of an alert topic. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return alert_pb_grpc.AlertEvaluatorServiceStub(channel)
+
+    def erasure_stub(
+        self, image: Image, node_id: int
+    ) -> "erasure_pb_grpc.BrokerErasureServiceAsyncStub":
+        """Stub of a broker that takes part in an erasure. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return erasure_pb_grpc.BrokerErasureServiceStub(channel)
 
     def disconnect(self, node_id: int) -> None:
         """Close the connection to a broker. The next call opens a new connection."""
