@@ -60,10 +60,12 @@ class Compacting:
 
     async def compact_all(self) -> None:
         """Compact every log that needs it, once."""
+        # A tombstone must stay while any replica may still copy its key from a restore source.
+        restoring = self._context.cluster.image.backups.sources
         candidates = [
             replica
-            for replica in self._replicas.by_key.values()
-            if replica.log.config.compacted and replica.log.segment_count > 1
+            for key, replica in self._replicas.by_key.items()
+            if replica.log.config.compacted and replica.log.segment_count > 1 and key not in restoring
         ]
         # Compaction needs free disk space before it can release any.
         while candidates and not self._context.disk.refuses:
