@@ -22,6 +22,7 @@ from millstream_server.alerts.serving.saved_searches import (
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.admin.restores import RESTORE_SERVICE, RestoreServicer
 from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.backups.cuts.servicer import BackupServicer
 from millstream_server.broker.disk_space.limit import DiskLimit
@@ -452,6 +453,7 @@ class BrokerApp:
             MONITORING_SERVICE,
             MonitoringServicer(self._cluster, self._peers, self._evaluation, self.replicas.context),
         )
+        table.add(RESTORE_SERVICE, RestoreServicer(self.replicas.context))
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)
         table.add(DISK_SERVICE, self._disk_servicer)

@@ -184,6 +184,7 @@ COMMANDS: Sequence[Command | Group] = (
             ),
         ),
     ),
+    Command("restore", "restore:restore", Access.WRITE),
     Group(
         "user",
         "Create and delete users, and change their passwords.",

@@ -119,6 +119,8 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
         "ALTER",
         [CLUSTER, *topics(["a"], Operation.DESCRIBE)],
     ),
+    ("RestoreTopic", {"new_name": "a"}, "ALTER", [CLUSTER, *topics(["a"], Operation.CREATE)]),
+    ("DescribeRestores", {}, "DESCRIBE", [CLUSTER]),
     ("DescribeHealth", {}, "DESCRIBE", [CLUSTER]),
     ("DescribeTopicUsage", {}, "DESCRIBE", [ANY_TOPIC]),
     ("DescribeTopicUsage", {"topics": ["a", "b"]}, "DESCRIBE", [A, B]),
