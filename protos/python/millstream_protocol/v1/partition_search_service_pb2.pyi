@@ -239,6 +239,7 @@ class SearchSpanRequest(_message.Message):
     LIST_PREFIXED_FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
+    FOR_ERASURE_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -281,6 +282,8 @@ class SearchSpanRequest(_message.Message):
     """Also tally each member of `attributes`, `extra` and `message` under its prefixed name, as a duplicate."""
     is_urgent: _builtins.bool
     """Alerts wait for this scan, so it must not queue behind searches."""
+    for_erasure: _builtins.bool
+    """Return the offsets of all matches, and only the first `hits_max` as hits. Aborted batches count, unless they are in an outline."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -340,10 +343,11 @@ class SearchSpanRequest(_message.Message):
         list_prefixed_fields: _builtins.bool = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
         is_urgent: _builtins.bool = ...,
+        for_erasure: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -467,6 +471,7 @@ class SearchSpanResponse(_message.Message):
     SIGNATURES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
+    MATCHED_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -533,6 +538,10 @@ class SearchSpanResponse(_message.Message):
     def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingResult]:
         """A result for each of `SearchSpanRequest.standing`. Empty if no record was scanned."""
 
+    @_builtins.property
+    def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The result for `SearchSpanRequest.for_erasure`."""
+
     def __init__(
         self,
         *,
@@ -555,14 +564,45 @@ class SearchSpanResponse(_message.Message):
         signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
         fields: Global___ScannedFields | None = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
+        matched: _abc.Iterable[Global___MatchedRun] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SearchSpanResponse: _TypeAlias = SearchSpanResponse  # noqa: Y015
+
+@_typing.final
+class MatchedRun(_message.Message):
+    """Consecutive records that match."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    start_offset: _builtins.int
+    """The first offset."""
+    end_offset: _builtins.int
+    """The offset after the last one."""
+    leader_epoch: _builtins.int
+    """The leader epoch of their batches."""
+    def __init__(
+        self,
+        *,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "leader_epoch", b"leader_epoch", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MatchedRun: _TypeAlias = MatchedRun  # noqa: Y015
 
 @_typing.final
 class SignatureCounting(_message.Message):
@@ -939,6 +979,7 @@ class SegmentSource(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     LOG_APPEND_TIME_FIELD_NUMBER: _builtins.int
     ABORTED_FIELD_NUMBER: _builtins.int
+    FRAMES_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """The segment file that contains the chunk, as the operating system names it."""
     position: _builtins.int
@@ -947,6 +988,8 @@ class SegmentSource(_message.Message):
     """The number of bytes from there to the end of the batch that contains the chunk's last offset."""
     log_append_time: _builtins.bool
     """True if the topic's original message.timestamp.type is LogAppendTime."""
+    frames: _builtins.bytes
+    """The framed batches, if they are not read from a file."""
     @_builtins.property
     def aborted(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedTransaction]:
         """The aborted transactions that overlap the chunk. Their batches are skipped."""
@@ -959,10 +1002,11 @@ class SegmentSource(_message.Message):
         size_bytes: _builtins.int = ...,
         log_append_time: _builtins.bool = ...,
         aborted: _abc.Iterable[Global___SkippedTransaction] | None = ...,
+        frames: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "log_append_time", b"log_append_time", "path", b"path", "position", b"position", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "frames", b"frames", "log_append_time", b"log_append_time", "path", b"path", "position", b"position", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -89,6 +89,13 @@ class LedManifest:
         )
 
     @property
+    def awaits_restore(self) -> bool:
+        """True while the records between the archive and the disk are only in a restore source."""
+        log = self.replica.log
+        is_restoring = self._cluster.image.backups.source(*log.key) is not None
+        return is_restoring and log.local_start_offset > self.next_offset
+
+    @property
     def history(self) -> LogHistory:
         """The leader's log. The writer thread raises the start offset before the other values
         follow, so that offset is read last."""
@@ -122,7 +129,9 @@ class LedManifest:
 
     def contradiction(self) -> str:
         """Return why the log cannot continue the archive, or an empty string."""
-        return contradiction(self.history, self.pointer) if self.is_tiered else ""
+        if not self.is_tiered or self.awaits_restore:
+            return ""
+        return contradiction(self.history, self.pointer)
 
     def check_led(self) -> None:
         """Raise ServiceError if the leader epoch is over."""

@@ -95,6 +95,10 @@ class PartitionSearch:
         self, request: pb.SearchSpanRequest, caller: Caller
     ) -> pb.SearchSpanResponse:
         """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
+        return await self.search(request)
+
+    async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+        """Like ``search_span``, for this broker itself."""
         while True:
             with suppress(_ChunkMovedError):
                 return await self._search_once(request)
@@ -130,20 +134,21 @@ class PartitionSearch:
         return response
 
     @cached_property
-    def _archive(self) -> "ArchiveSearch | None":
-        if (archived := self._reader.archived) is None:
-            return None
+    def archive(self) -> "ArchiveSearch":
+        """The search of the archive and of backups. Raises StorageError without either."""
         from millstream_server.broker.fetch.archive_search import ArchiveSearch
 
-        return ArchiveSearch(archived.access, self._workers, self._context.config.search_workers)
+        return ArchiveSearch(
+            self._reader.remote(), self._workers, self._context.config.search_workers
+        )
 
     async def _search_archive(
         self, replica: Replica, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
-        if self._archive is None:
+        if self._reader.archived is None:
             failure = "older lines are left out, because the leader has no archive.url"
             return pb.SearchSpanResponse(archive_failure=failure)
-        response = await self._archive.search(replica.log, request)
+        response = await self.archive.search(replica.log, request)
         has_failed = response.archive_failure or response.error
         if has_failed and request.start_offset < replica.log.start_offset:
             raise _ChunkMovedError

@@ -8,18 +8,19 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.scanning.time_range import unreturned_times
 from millstream_server.storage.log.chunks import StoredChunk, timestamp_by_type
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.config import LogConfig
 
 if TYPE_CHECKING:
     from millstream_server.archive.manifests.format import Span
 
 
 def archived_chunk(
-    log: Log, totals: "Span | ArchivePointer", covered: range, wanted: range
+    config: LogConfig, totals: "Span | ArchivePointer", covered: range, wanted: range
 ) -> StoredChunk:
     """Return the wanted offsets of archived segments, given their totals and their offsets."""
     start, end = max(covered.start, wanted.start), min(covered.stop, wanted.stop)
     size_bytes = totals.record_bytes * (end - start) // len(covered)
-    newest_ms = timestamp_by_type(log.config, totals.max_timestamp_ms, totals.append_timestamp_ms)
+    newest_ms = timestamp_by_type(config, totals.max_timestamp_ms, totals.append_timestamp_ms)
     return StoredChunk(start, end, size_bytes, newest_ms, totals.oldest_ms)
 
 
@@ -28,7 +29,9 @@ def evicted_chunk(log: Log, pointer: ArchivePointer | None, offsets: range) -> S
     does not depend on the archive."""
     if pointer is None or offsets.start < pointer.start_offset or pointer.end_offset < offsets.stop:
         return StoredChunk(offsets.start, offsets.stop, 0, log.evicted_newest_ms)
-    chunk = archived_chunk(log, pointer, range(pointer.start_offset, pointer.end_offset), offsets)
+    chunk = archived_chunk(
+        log.config, pointer, range(pointer.start_offset, pointer.end_offset), offsets
+    )
     # The pointer's bound includes records that are still local, and the log's bound deleted ones.
     bounds_ms = chunk.newest_ms, log.evicted_newest_ms
     return chunk._replace(newest_ms=min(bound for bound in bounds_ms if bound is not None))

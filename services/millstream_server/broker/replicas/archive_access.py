@@ -1,52 +1,51 @@
-"""What consumers and searches share when they read the archive: the block cache, a limit on
-waiting, and the handling of failures. Everything here runs on the event loop."""
+"""What consumers and searches share when they read the archive or a restore source: the manifests,
+the block cache, and the handling of failures. Everything here runs on the event loop."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
-from math import inf
+from contextlib import suppress
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.cache.block_cache import BlockCache, Lease
 from millstream_server.archive.cache.folder import CacheFolder
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
+from millstream_server.archive.manifests.format import ObjectRef, Span
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import Cause, StoreError
-from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.archived.listing import Listing, not_archived
+from millstream_server.broker.replicas.archived.sources import Sources
+from millstream_server.broker.replicas.archived.watched_store import LOST, WatchedStore
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
 from millstream_server.broker.replicas.lost_objects import LostObject, Problems
+from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.system.interfaces import T
-from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.sealed.cached import RemoteFile
 
-_DOWN = (Cause.UNREACHABLE, Cause.TIMEOUT)
-_LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
-# After one reader has waited in vain, the next ones wait only for this share of the time. A request
-# for many partitions then fails about as quickly as a request for one.
-_STALLED_SHARE = 0.05
 _DISK_PERCENT_MAX = 5
 
 
 class LostObjectError(StorageError):
-    """The archive responds, but an object of its current manifest is missing or corrupt."""
+    """The store responds, but an object of its current manifest is missing or corrupt."""
 
 
 class ArchiveAccess:
-    """One broker's way into the archive."""
+    """One broker's way to the records that are not on its disk."""
 
     def __init__(
-        self, context: BrokerContext, archive: ArchiveBinding, folder: CacheFolder
+        self, replicas: Replicas, archive: ArchiveBinding | None, folder: CacheFolder
     ) -> None:
-        self._context = context
+        self._context = context = getattr(replicas, "context", replicas)
         self._archive = archive
-        self.manifests = archive.manifests
+        self._own: WatchedStore | None = None
+        if archive is not None:
+            self._own = WatchedStore(
+                context, archive.store, archive.manifests, lambda: archive.problem
+            )
+        self.sources = Sources(replicas)
         self.cache = BlockCache(folder, self.cache_limit_bytes)
-        self.problems = Problems(context, archive)
+        self.problems = Problems(context)
         # The partition and the base offset of each cached object.
         self._origins: dict[str, tuple[LogKey, int]] = {}
-        # When a reader last waited in vain, and the bytes that had been downloaded until then.
-        self._stalled_s, self._stalled_at_bytes = -inf, 0
 
     def cache_limit_bytes(self) -> int:
         """Return the size of the cache. It gives way before the logs run short of disk space."""
@@ -58,16 +57,14 @@ class ArchiveAccess:
             max(0, disk.free_bytes + self.cache.size_bytes - needed_bytes) // 2,
         )
 
-    def lease(self) -> Lease:
+    def lease(self, listing: Listing) -> Lease:
         """Begin to read through the cache."""
-        return self.cache.lease(self._archive.store)
+        return self.cache.lease(listing.store.objects)
 
-    def file(
-        self, folder: PartitionFolder, segment: ArchivedSegment, part: ObjectRef
-    ) -> RemoteFile:
-        """Return an object of a segment. It leaves the cache when its records are deleted."""
-        key = folder.key(part.name)
-        self._origins[key] = LogKey(folder.topic_id, folder.partition), segment.base_offset
+    def file(self, listing: Listing, entry: Span, part: ObjectRef) -> RemoteFile:
+        """Return an object of an entry. It leaves the cache when its records are deleted."""
+        key = listing.folder.key(part.name)
+        self._origins[key] = listing.key, entry.base_offset
         return RemoteFile(key, part.size_bytes)
 
     def forget_deleted(self) -> None:
@@ -80,84 +77,64 @@ class ArchiveAccess:
                 self.cache.forget(key)
 
     def is_deleted(self, key: LogKey, offset: int) -> bool:
-        """Return True if an archived offset has left the manifest."""
-        pointer = self._context.cluster.image.archive.pointer(*key)
-        return pointer is None or offset < pointer.start_offset
-
-    async def head(self, key: LogKey, end_offset: int) -> tuple[PartitionFolder, Head]:
-        """Return the current manifest. Raises StoreError, and StorageError if it does not reach
-        ``end_offset``, as happens while this broker's image is behind."""
+        """Return True if an archived offset has left the manifest. A source loses no offsets."""
         image = self._context.cluster.image
         pointer = image.archive.pointer(*key)
-        if pointer is None or pointer.end_offset < end_offset:
-            raise not_archived(end_offset - 1)
+        return (pointer is None or offset < pointer.start_offset) and not image.backups.source(*key)
+
+    def is_restoring(self, key: LogKey, offset: int) -> bool:
+        """Return True if an offset must be read from a restore source."""
+        image = self._context.cluster.image
+        source, pointer = image.backups.source(*key), image.archive.pointer(*key)
+        is_archived = pointer is not None and pointer.start_offset <= offset < pointer.end_offset
+        return source is not None and offset < source.end_offset and not is_archived
+
+    async def listing(self, key: LogKey, offset: int) -> Listing:
+        """Return the current manifest that serves an offset. Raises StoreError, and StorageError if
+        there is none, as happens while this broker's image is behind."""
+        if self.is_restoring(key, offset):
+            return await self.sources.listing(key, offset)
+        image, own = self._context.cluster.image, self._own
+        pointer = image.archive.pointer(*key)
+        if own is None or not (pointer and pointer.start_offset <= offset < pointer.end_offset):
+            raise not_archived(offset)
         folder = PartitionFolder.of(image, *key)
-        return folder, await self.wait(self.manifests.head(folder, pointer))
+        head = await own.wait(own.manifests.head(folder, pointer))
+        return Listing(key, own, folder, head.spans, range(head.start_offset, head.end_offset))
 
-    async def wait(self, download: Awaitable[T]) -> T:
-        """Await the cache or the manifests for as long as any download completes from time to time.
-        Otherwise raise StoreError."""
-        context, counters = self._context, self._archive.store.counters
-        patience_s = context.config.archive.read_stall_ms / 1000
-        known = self._archive.problem
-        is_stalled = (known is not None and known.cause in _DOWN) or (
-            counters.downloaded_bytes == self._stalled_at_bytes
-            and context.loop_time() < self._stalled_s + patience_s
-        )
-
-        timer: asyncio.TimerHandle
-
-        def check(downloaded_bytes: int) -> None:
-            nonlocal timer
-            if counters.downloaded_bytes == downloaded_bytes:
-                timeout.reschedule(context.loop_time())
-            else:
-                timer = context.call_later(patience_s, check, counters.downloaded_bytes)
-
-        first_s = patience_s * _STALLED_SHARE if is_stalled else patience_s
-        timer = context.call_later(first_s, check, counters.downloaded_bytes)
-        try:
-            async with asyncio.timeout(None) as timeout:
-                return await download
-        except TimeoutError:
-            if not is_stalled:  # Otherwise a slow archive would never get the full time again.
-                self._stalled_s = context.loop_time()
-                self._stalled_at_bytes = counters.downloaded_bytes
-            message = str(known) if known else f"{self._archive.store.url} does not respond"
-            raise StoreError(Cause.TIMEOUT, message) from None
-        finally:
-            timer.cancel()
-
-    def corrupt(self, key: str, message: str) -> StoreError:
+    def corrupt(self, listing: Listing, key: str, message: str) -> StoreError:
         """Forget an object that fails its checksum, and return the error."""
         self.cache.forget(key)
-        return StoreError(Cause.CORRUPT, f"{self._archive.store.url}/{key} is corrupt: {message}")
+        return StoreError(Cause.CORRUPT, f"{listing.store.url}/{key} is corrupt: {message}")
 
-    async def retrying(self, log: Log, offset: int, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def retrying(self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run a read that finds its objects through the current manifest, and convert StoreError
         to StorageError, which clients retry.
 
         A missing object may have been replaced, and a corrupt one may have been a bad download. So
         an object counts as lost only if a second attempt fails under an unchanged manifest.
         """
+        archive, own = self._archive, self._own
+        if archive is None or own is None or self.is_restoring(key, offset):
+            return await self.retrying_source(key, offset, attempt)
         failure = f"offset {offset} cannot be read from the archive"
         try:
             try:
                 return await attempt()
             except StoreError as error:
-                if error.cause not in _LOST:
+                if error.cause not in LOST:
                     raise
-            pointer = self._context.cluster.image.archive.pointer(*log.key)
+            pointer = self._context.cluster.image.archive.pointer(*key)
             try:
                 return await attempt()
             except StoreError as error:
-                if error.cause in _LOST:
+                if error.cause in LOST:
                     # An unmounted share lacks every object, but has lost none.
-                    await self.wait(self._archive.confirm())
-                    end_offset = await self._end_of_loss(log.key, offset)
+                    await own.wait(archive.confirm())
+                    end_offset = await self._end_of_loss(key, offset)
                     cluster = self._context.cluster
-                    if cluster.in_session() and cluster.image.archive.pointer(*log.key) == pointer:
-                        self.problems.report(LostObject(log.key, offset, str(error), end_offset))
+                    if cluster.in_session() and cluster.image.archive.pointer(*key) == pointer:
+                        self.problems.report(LostObject(key, offset, str(error), end_offset))
                         raise LostObjectError(
                             f"{failure}: {error}; the next segment begins at offset {end_offset}"
                         ) from error
@@ -165,24 +142,41 @@ class ArchiveAccess:
         except StoreError as error:
             raise StorageError(f"{failure}: {error}") from error
 
+    async def retrying_source(
+        self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Like ``retrying``, for a restore source. The second attempt uses the backup's newest
+        point. The background copy meets every lost object too, and reports it to the operator."""
+        try:
+            try:
+                return await attempt()
+            except StoreError as error:
+                if error.cause not in LOST:
+                    raise
+            await (await self.sources.open(key)).find_replacement(offset)
+            return await attempt()
+        except StoreError as error:
+            failure = f"offset {offset} cannot be restored: {error}"
+            if error.cause not in LOST:
+                raise StorageError(f"{failure}; {error.action}") from error
+            advice = "put the object back"
+            with suppress(StoreError):
+                end_offset = await self._end_of_loss(key, offset)
+                if end_offset > offset:
+                    advice += f", or trim the partition to offset {end_offset}"
+            raise LostObjectError(
+                f"{failure}; {advice}; `millstream backup verify` lists all such objects"
+            ) from error
+
     async def _end_of_loss(self, key: LogKey, offset: int) -> int:
-        """Return the end of the segment at an offset, or of the page or manifest that is lost."""
+        """Return the end of the entry at an offset, or of the page or manifest that is lost."""
         pointer = self._context.cluster.image.archive.pointer(*key)
         end_offset = offset if pointer is None else pointer.end_offset
         try:
-            folder, head = await self.head(key, offset + 1)
-            ends = (span.end_offset for span in head.spans if span.end_offset > offset)
-            end_offset = next(ends, end_offset)
-            if segment := await self.wait(self.manifests.segment_at(folder, head, offset)):
-                return segment.end_offset
+            listing = await self.listing(key, offset)
+            end_offset = next(span.end_offset for span in listing.spans if span.end_offset > offset)
+            return (await listing.entry_at(offset)).end_offset
         except StoreError as error:
-            if error.cause not in _LOST:
+            if error.cause not in LOST:
                 raise
         return end_offset
-
-
-def not_archived(offset: int) -> StorageError:
-    """Return the error for an offset below the local start that the manifest lacks."""
-    return StorageError(
-        f"offset {offset} is neither on this broker's disk nor in the newest manifest that it knows"
-    )

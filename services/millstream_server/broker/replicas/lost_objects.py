@@ -40,9 +40,8 @@ class _Watched(Struct):
 class Problems:
     """The lost objects that this broker's readers have met."""
 
-    def __init__(self, context: BrokerContext, archive: ArchiveBinding) -> None:
+    def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._archive = archive
         self._watched: dict[str, _Watched] = {}
         #: Any thread may read this.
         self.found: tuple[LostObject, ...] = ()
@@ -62,16 +61,16 @@ class Problems:
         self._watched[lost.message] = _Watched(lost)
         self.found += (lost,)
 
-    async def check(self) -> None:
+    async def check(self, archive: ArchiveBinding) -> None:
         """Forget the problems whose segments were restored, replaced or deleted."""
         for watched in tuple(self._watched.values()):
             with suppress(StoreError):
-                if await self._is_resolved(watched):
+                if await self._is_resolved(archive, watched):
                     del self._watched[watched.lost.message]
                     self.found = tuple(lost for lost in self.found if lost is not watched.lost)
 
-    async def _is_resolved(self, watched: _Watched) -> bool:
-        image, lost, manifests = self._context.cluster.image, watched.lost, self._archive.manifests
+    async def _is_resolved(self, archive: ArchiveBinding, watched: _Watched) -> bool:
+        image, lost, manifests = self._context.cluster.image, watched.lost, archive.manifests
         pointer = image.archive.pointer(*lost.key)
         if pointer is None or lost.offset < pointer.start_offset:
             return True
@@ -82,21 +81,21 @@ class Problems:
         parts = (segment.aborted, segment.outline, segment.index, segment.parquet)
         objects = {folder.key(part.name): part for part in parts if part is not None}
         for key, part in objects.items():
-            if await self._archive.store.size(key) != part.size_bytes:
+            if await archive.store.size(key) != part.size_bytes:
                 return False
         watched.rounds_left -= 1
         if watched.rounds_left:
             return False
         watched.rounds_left = watched.pause = min(2 * watched.pause, _BACKOFF_MAX)
         for key, part in objects.items():
-            if not await self._is_intact(key, part):
+            if not await self._is_intact(archive, key, part):
                 return False
         return True
 
-    async def _is_intact(self, key: str, part: ObjectRef) -> bool:
+    async def _is_intact(self, archive: ArchiveBinding, key: str, part: ObjectRef) -> bool:
         checksum = 0
         for position in range(0, part.size_bytes, _VERIFIED_BYTES):
             length = min(_VERIFIED_BYTES, part.size_bytes - position)
-            data = await self._archive.store.get_range(key, position, length)
+            data = await archive.store.get_range(key, position, length)
             checksum = google_crc32c.extend(checksum, bytes(data))
         return checksum == part.crc32c

@@ -63,6 +63,8 @@ _COUNTED_RUN_BYTES = 1024 * 1024
 # The sizes of the reads that look for the next record. Only markers and aborted batches need more
 # than the first.
 _NEXT_RECORD_READ_BYTES = (1, 4096, 64 * 1024, 1024 * 1024)
+# The assumed size of a record while a restored log has none on the disk.
+_RESTORED_RECORD_BYTES = 200
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -114,7 +116,7 @@ class Reader:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._filling = Filling(context)
-        # The broker sets this if it has an archive.
+        # The broker sets this if it has an archive, or once the image has a restore source.
         self.archived: ArchiveTier | None = None
 
     # How far a client may read
@@ -145,6 +147,8 @@ class Reader:
         local_start = log.local_start_offset
         if offset < local_start and (held := self._context.cluster.image.archive.pointer(*log.key)):
             return records * held.record_bytes // max(1, held.end_offset - held.start_offset)
+        if offset < local_start and not log.record_bytes:  # Only a restore source has records.
+            return records * _RESTORED_RECORD_BYTES
         return records * log.record_bytes // max(1, log.written_end_offset - local_start)
 
     # Offset lookups
@@ -178,7 +182,7 @@ class Reader:
         if (end_offset := _archived_end(replica.log, latest_offset)) is None:
             return local
         try:
-            lookups = self._archive().lookups
+            lookups = self.remote().lookups
             return await lookups.find_offset(replica.log, timestamp_ms, end_offset) or local
         except StorageError as error:
             raise replica.read_error(error) from None
@@ -191,7 +195,7 @@ class Reader:
         if (end_offset := _archived_end(replica.log, latest_offset)) is None:
             return local
         try:
-            lookups, low_ms = self._archive().lookups, local.timestamp_ms if local else 0
+            lookups, low_ms = self.remote().lookups, local.timestamp_ms if local else 0
             return await lookups.find_newest(replica.log, low_ms, end_offset) or local
         except StorageError as error:
             raise replica.read_error(error) from None
@@ -358,13 +362,14 @@ class Reader:
         self, log: Log, offset: int, bytes_max: int, end_offset: int, stop_offset: int
     ) -> tuple[Run, AbortedIndex]:
         log.check()
-        read = self._archive().read
+        read = self.remote().read
         run, index = read(log, offset, bytes_max, min(end_offset, stop_offset))
         if not run.data and stop_offset < end_offset:
             return read(log, offset, 1, end_offset)
         return run, index
 
-    def _archive(self) -> "ArchiveTier":
+    def remote(self) -> "ArchiveTier":
+        """Return the records below the local starts. Raises StorageError. Any thread."""
         if self.archived is None:
             raise StorageError(
                 f"the records are archived, but node {self._context.node_id} has no archive.url"

@@ -34,10 +34,12 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 
 def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
     segment = task.segment
-    with open(segment.path, "rb") as file:
-        file.seek(segment.position)
-        data = file.read(segment.size_bytes)
-    source = BatchSource(data, log_append_time=segment.log_append_time, aborted=segment.aborted)
+    if not (data := segment.frames):
+        with open(segment.path, "rb") as file:
+            file.seek(segment.position)
+            data = file.read(segment.size_bytes)
+    aborted = () if task.request.for_erasure else segment.aborted
+    source = BatchSource(data, log_append_time=segment.log_append_time, aborted=aborted)
     if task.request.standing:  # A worker that only searches need not load numpy.
         from millstream_server.logs.queries.scanning.shared.shared_scan import shared_scan
 

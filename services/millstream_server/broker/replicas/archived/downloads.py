@@ -97,7 +97,11 @@ class Downloads:
             if piece.base_offset < log.local_start_offset:
                 self._begin(log, piece.base_offset)
         if len(pieces) < count:
-            self._spawn(self._open_ahead(log, segment.entry.end_offset, count - len(pieces)))
+            self._spawn(self._open_ahead(log, segment.pieces[-1].end_offset, count - len(pieces)))
+
+    def clear(self) -> None:
+        """Forget all ready pieces."""
+        self._ready = {}
 
     def drop_unused(self) -> None:
         """Forget the pieces whose readers have left."""
@@ -118,8 +122,9 @@ class Downloads:
         with suppress(StoreError, StorageError):  # The read of that offset reports the failure.
             while count > 0 and offset < log.local_start_offset:
                 self._begin(log, offset)
-                _, entry = await self._segments.entry_at(log, offset)
-                offset = entry.end_offset
+                listing = await self._access.listing(log.key, offset)
+                entry = await listing.entry_at(offset)
+                offset = listing.offsets_of(entry).stop
                 count -= 1 + entry.record_bytes // _CACHE_BYTES_PER_PIECE
 
     def _begin(self, log: Log, offset: int) -> None:
@@ -134,7 +139,7 @@ class Downloads:
 
     async def _download(self, log: Log, offset: int) -> None:
         try:
-            await self._access.retrying(log, offset, partial(self._attempt, log, offset))
+            await self._access.retrying(log.key, offset, partial(self._attempt, log, offset))
         except Exception as error:  # noqa: BLE001 - after a bug, a reader must not wait forever
             self.note_failure(log.key, offset, error)
         if (replica := self._pending.pop((log.key, offset))) is not None:

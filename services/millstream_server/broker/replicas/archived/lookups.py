@@ -6,7 +6,8 @@ from functools import partial
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import Span
-from millstream_server.broker.replicas.archive_access import ArchiveAccess, not_archived
+from millstream_server.broker.replicas.archive_access import ArchiveAccess
+from millstream_server.broker.replicas.archived.listing import not_archived
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
@@ -35,10 +36,10 @@ class ArchivedLookups:
         while (offset := max(offset, log.start_offset)) < end_offset:
             try:
                 skip = partial(self._skip_older, log, timestamp_ms, offset, end_offset)
-                if (offset := await retrying(log, offset, skip)) >= end_offset:
+                if (offset := await retrying(log.key, offset, skip)) >= end_offset:
                     break
                 search = partial(self._search_piece, log, timestamp_ms, offset, end_offset)
-                found, offset = await retrying(log, offset, search)
+                found, offset = await retrying(log.key, offset, search)
             except StorageError:
                 if offset >= log.start_offset:
                     raise
@@ -62,6 +63,8 @@ class ArchivedLookups:
         records, so a lookup of a recent time would need the archive."""
         if log.evicted_newest_ms is not None:
             return log.evicted_newest_ms
+        if self._access.is_restoring(log.key, end_offset - 1):
+            return sys.maxsize
         pointer = self._context.cluster.image.archive.pointer(*log.key)
         if pointer is None or pointer.end_offset < end_offset:
             raise not_archived(end_offset - 1)
@@ -69,16 +72,12 @@ class ArchivedLookups:
 
     async def _skip_older(self, log: Log, timestamp_ms: int, offset: int, end_offset: int) -> int:
         """Return the first offset from ``offset`` on whose entry may have the timestamp."""
-        folder, head = await self._access.head(log.key, end_offset)
-        entries = self._access.manifests.segments(
-            folder,
-            head,
-            offset,
-            end_offset,
-            where=lambda span: _newest_ms(log, span) >= timestamp_ms,
+        listing = await self._access.listing(log.key, offset)
+        entries = listing.entries(
+            offset, end_offset, where=lambda span: _newest_ms(log, span) >= timestamp_ms
         )
-        entry = await self._access.wait(anext(entries, None))
-        return end_offset if entry is None else max(offset, entry.base_offset)
+        entry = await anext(entries, None)
+        return listing.offsets.stop if entry is None else max(offset, entry.base_offset)
 
     async def _search_piece(
         self, log: Log, timestamp_ms: int, offset: int, end_offset: int
@@ -91,7 +90,7 @@ class ArchivedLookups:
                 break
             if piece.newest_ms is not None and piece.newest_ms >= timestamp_ms:
                 offset = max(offset, piece.base_offset)
-                frames = await self._segments.fill(segment, offset, end_offset, sys.maxsize)
+                frames = await self._segments.fill(segment, offset, end_offset)
                 by_append = log.config.log_append_time
                 find = partial(find_in_frames, frames, timestamp_ms, offset, by_append)
                 try:
@@ -100,7 +99,7 @@ class ArchivedLookups:
                     raise StorageError(
                         f"an archived batch from offset {offset} on cannot be decoded: {error}"
                     ) from None
-        return None, segment.entry.end_offset
+        return None, segment.pieces[-1].end_offset
 
 
 def _newest_ms(log: Log, span: Span | ArchivePointer) -> int:

@@ -3,24 +3,28 @@ batches from memory, or asks ``Filling`` for them and runs again. No thread wait
 """
 
 import asyncio
+from collections.abc import AsyncIterator
 from functools import partial
+from operator import attrgetter
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.broker.replicas.archive_access import ArchiveAccess
 from millstream_server.broker.replicas.archived.downloads import Downloads
+from millstream_server.broker.replicas.archived.frames import beginning_at
 from millstream_server.broker.replicas.archived.lookups import ArchivedLookups
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments, OpenSegment
-from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.filling import ArchivedFill, UnloadedError
 from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import measure
 from millstream_server.runtime.system.interfaces import Executor, Files
 from millstream_server.storage.log.filled_spans import FilledSpan
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.aborted import AbortedIndex
+from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.run import Run
 
 _CACHE_FOLDER = "archive-cache"
@@ -39,16 +43,17 @@ class ArchivedReads:
     """Call the methods on the event loop, unless they say "any thread"."""
 
     def __init__(
-        self, context: BrokerContext, archive: ArchiveBinding, files: Files, thread: Executor
+        self, replicas: Replicas, archive: ArchiveBinding | None, files: Files, thread: Executor
     ) -> None:
-        self._context = context
+        self._context = context = getattr(replicas, "context", replicas)
+        self._archive = archive
         self._spans = context.directory.filled
         folder = CacheFolder(files, f"{context.directory.path}/{_CACHE_FOLDER}", thread)
-        self.access = ArchiveAccess(context, archive, folder)
+        self.access = ArchiveAccess(replicas, archive, folder)
         self.problems = self.access.problems
-        self._segments = ArchivedSegments(context, self.access)
-        self._downloads = Downloads(context, self.access, self._segments)
-        self.lookups = ArchivedLookups(context, self.access, self._segments)
+        self.segments = ArchivedSegments(context, self.access, files)
+        self._downloads = Downloads(context, self.access, self.segments)
+        self.lookups = ArchivedLookups(context, self.access, self.segments)
 
     async def run(self) -> None:
         """Maintain the caches and the list of lost objects, until cancelled."""
@@ -61,6 +66,48 @@ class ArchivedReads:
         finally:
             await self._downloads.close()
             await self.access.cache.close()
+            await self.access.sources.close()
+
+    def forget(self) -> None:
+        """Drop all downloaded records, because some have been erased."""
+        self._downloads.clear()
+        self.access.cache.forget("")
+
+    async def batches(
+        self, key: LogKey, offsets: range, log_append_time: bool
+    ) -> AsyncIterator[bytes]:
+        """Yield the framed batches of a restore source, a piece at a time. They cover exactly these
+        offsets. Raises StorageError."""
+
+        async def read(offset: int) -> tuple[bytes, int]:
+            listing = await self.access.sources.listing(key, offset)
+            segment = await self.segments.open_in(listing, offset, log_append_time)
+            frames = await self.segments.fill(segment, offset, offsets.stop)
+            frames = await run_job(self._context.reads, partial(beginning_at, frames, offset))
+            return frames, segment.pieces_from(offset)[0].end_offset
+
+        offset = offsets.start
+        while offset < offsets.stop:
+            frames, offset = await self.access.retrying_source(key, offset, partial(read, offset))
+            yield frames
+
+    async def aborted(self, key: LogKey, offsets: range) -> list[AbortedTransaction]:
+        """Return the transactions that overlap some offsets of a restore source, and have their
+        abort markers in it, in the order of these markers. Raises StorageError."""
+        found: set[AbortedTransaction] = set()
+
+        async def read(offset: int) -> int:
+            listing = await self.access.sources.listing(key, offset)
+            entry = await listing.entry_at(offset)
+            end_offset = min(offsets.stop, listing.offsets_of(entry).stop)
+            overlapping = (await listing.aborted(entry)).between(offset, end_offset)
+            found.update(each for each in overlapping if each not in listing.interrupted)
+            return end_offset
+
+        offset = offsets.start
+        while offset < offsets.stop:
+            offset = await self.access.retrying_source(key, offset, partial(read, offset))
+        return sorted(found, key=attrgetter("marker_offset"))
 
     def prepare(self, replica: Replica, offset: int) -> bool:
         """See ``Reader.prepare``."""
@@ -97,7 +144,7 @@ class ArchivedReads:
     async def _load(self, log: Log, name: str, offset: int, bytes_max: int) -> FilledSpan | None:
         try:
             fill = partial(self._fill, log, name, offset, bytes_max)
-            return await self.access.retrying(log, offset, fill)
+            return await self.access.retrying(log.key, offset, fill)
         except StorageError as error:
             if offset < log.start_offset or log.failure is not None:
                 return None  # The read runs again, and reports that the records were deleted.
@@ -106,12 +153,12 @@ class ArchivedReads:
 
     async def _fill(self, log: Log, name: str, offset: int, bytes_max: int) -> FilledSpan:
         downloads = self._downloads
-        segment = downloads.ready_segment(log.key, offset) or await self._segments.open(log, offset)
+        segment = downloads.ready_segment(log.key, offset) or await self.segments.open(log, offset)
         if sequential_bytes := self._spans.fill_bytes(log.key, offset):
             downloads.read_ahead(log, segment, offset)
         seam, bytes_min = max(log.local_start_offset, offset + 1), max(bytes_max, sequential_bytes)
         try:
-            frames = await self._segments.fill(segment, offset, seam, bytes_min)
+            frames = await self.segments.fill(segment, offset, seam, bytes_min)
         except Exception:
             downloads.discard(log.key, offset)
             raise
@@ -128,7 +175,9 @@ class ArchivedReads:
             await asyncio.sleep(self._context.config.archive.check_interval_ms / 1000)
             self._downloads.drop_unused()
             self.access.forget_deleted()
-            await self.problems.check()
+            self.access.sources.drop_finished()
+            if self._archive is not None:
+                await self.problems.check(self._archive)
 
 
 def _span_name(log: Log) -> str:

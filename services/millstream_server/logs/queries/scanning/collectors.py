@@ -8,6 +8,7 @@ from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
+from millstream_server.logs.queries.scanning.matches import Matches
 from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.storage.batches.kafka_records import Fields
 
@@ -39,6 +40,8 @@ class BulkCollector(Collector, Protocol):
 
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
     """Return the collector that a request selects."""
+    if request.for_erasure:
+        return Matches(request, query)
     if request.HasField("list_fields"):
         # A worker that only searches need not load numpy.
         from millstream_server.logs.queries.scanning.field_counts import FieldCollector

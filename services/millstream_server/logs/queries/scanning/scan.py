@@ -184,7 +184,7 @@ class _Scan:
             if trusts_columns and query is not None and not probes.pending:
                 query, needs_lines = None, results.needs_lines
             line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
-            if line is not None and line.is_too_deep:
+            if line is not None and line.is_too_deep and not self._request.for_erasure:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
                 self._response.message = (
                     f"the line at offset {offset} was searched as plain text, because it is nested "

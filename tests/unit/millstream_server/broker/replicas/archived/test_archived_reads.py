@@ -54,7 +54,7 @@ class Tiered:
         self.context, self.reader = node.app.replicas.context, node.app.replicas.reader
         self.binding = ArchiveBinding(self.store, node.view, self._random, NEVER_MS)
         self.reads = self.reader.archived = ArchivedReads(
-            self.context, self.binding, SystemFiles(), thread
+            node.app.replicas, self.binding, SystemFiles(), thread
         )
         self.times_ms, self._sources = {}, []
         self.configure()
@@ -318,13 +318,13 @@ async def test_a_lost_object_is_reported_until_it_is_restored(tiered, suffix, is
     if not is_missing:
         tiered.objects[key] = intact[:20] + bytes([intact[20] ^ 1]) + intact[21:]
     assert key in await tiered.error()
-    await problems.check()
+    await problems.check(tiered.binding)
     [lost] = problems.found
     assert key in lost.message
     assert lost.end_offset == (20 if suffix == ".page.json" else 10)
     tiered.objects[key] = intact
-    await problems.check()
-    await problems.check()
+    await problems.check(tiered.binding)
+    await problems.check(tiered.binding)
     assert problems.found == ()
 
 

@@ -1,0 +1,272 @@
+"""Finds the records that an erasure removes, wherever the cluster stores them.
+
+Committed records are searched as usual, so the text index rules out most of the archive. Sealed
+files have no rows for aborted records, so the offsets of aborted transactions are scanned again as
+batches, like those above the last stable offset.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import NamedTuple
+
+from millstream.v1.search_service_pb2 import SearchHit
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.broker.erasing.places import backup_listing, set_aside_listings
+from millstream_server.broker.fetch.partition_search import PartitionSearch
+from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.runs import measure
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.logs.queries.workers import Workers
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.aborted import AbortedIndex
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.run import Run
+
+_READ_BYTES = 2 * 1024 * 1024
+_SAMPLE_BYTES = 64 * 1024
+# Scanning this many offsets between two aborted transactions is cheaper than another read.
+_BRIDGED_OFFSETS = 4096
+
+_Step = Callable[[pb.SearchSpanRequest], Awaitable[pb.SearchSpanResponse]]
+
+
+class Wanted(NamedTuple):
+    """The records to find."""
+
+    query: str
+    since_ms: int | None = None
+    until_ms: int | None = None
+    samples_max: int = 5
+
+    def __repr__(self) -> str:
+        """Keep the query out of tracebacks and logs."""
+        return "Wanted(...)"
+
+
+class Found(NamedTuple):
+    """The matches of one scan. Several scans may find a record, but only one has it as a sample."""
+
+    ranges: list[ErasedRun]
+    samples: list[SearchHit]
+
+
+class _Scans:
+    """The scans of one partition."""
+
+    def __init__(self, key: LogKey, topic: str, wanted: Wanted) -> None:
+        self._key, self._topic, self._wanted = key, topic, wanted
+        self._sampled: set[int] = set()
+
+    async def run(self, step: _Step, offsets: range) -> AsyncIterator[Found]:
+        """Repeat a step for whatever it leaves of some offsets."""
+        wanted, pending = self._wanted, [(offsets.start, offsets.stop)] if offsets else []
+        while pending:
+            start, end = pending.pop()
+            request = pb.SearchSpanRequest(
+                topic_id=self._key.topic_id,
+                topic=self._topic,
+                partition=self._key.partition,
+                start_offset=start,
+                end_offset=end,
+                query=wanted.query,
+                since_ms=wanted.since_ms,
+                until_ms=wanted.until_ms,
+                hits_max=wanted.samples_max - len(self._sampled),
+                bytes_max=_SAMPLE_BYTES,
+                is_archived=True,
+                for_erasure=True,
+            )
+            self._check(response := await step(request))
+            pending += ((rest.start_offset, rest.end_offset) for rest in response.remaining[::-1])
+            samples = [hit for hit in response.hits if hit.record.offset not in self._sampled]
+            self._sampled.update(hit.record.offset for hit in samples)
+            runs = response.matched
+            yield Found(
+                [ErasedRun(run.start_offset, run.end_offset, run.leader_epoch) for run in runs],
+                samples,
+            )
+
+    def _check(self, response: pb.SearchSpanResponse) -> None:
+        if response.archive_failure:
+            raise self._error(Reason.UNAVAILABLE, response.archive_failure)
+        if response.error == Reason.INVALID_REQUEST.number:  # Its message quotes the query.
+            raise self._error(Reason.INVALID_REQUEST, "the broker cannot parse the query")
+        if response.error == Reason.CORRUPT_BATCH.number:
+            advice = "exclude it with --since, or trim the topic"
+            raise self._error(Reason.CORRUPT_BATCH, f"{response.message}; {advice}")
+        if response.error:
+            raise self._error(Reason.STORAGE_ERROR, response.message)
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Turn the errors of stores into ServiceError."""
+        try:
+            yield
+        except (StoreError, StorageError, CorruptManifestError) as error:
+            raise self._error(Reason.UNAVAILABLE, str(error)) from None
+
+    def _error(self, reason: Reason, cause: str) -> ServiceError:
+        name = f"{self._topic}-{self._key.partition}"
+        return ServiceError(reason, f"{name} cannot be scanned completely: {cause}")
+
+
+class MatchFinder:
+    """Its methods raise ServiceError unless they have scanned every record."""
+
+    def __init__(self, replicas: Replicas, workers: Workers) -> None:
+        self._replicas = replicas
+        self._reader = replicas.reader
+        self._workers = workers
+        self._search = PartitionSearch(replicas, workers)
+
+    async def in_log(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
+        """Scan a leader's log up to its end, and the segments that its archive has set aside."""
+        log, epoch = replica.log, replica.state.leader_epoch
+        scans = _Scans(log.key, replica.state.topic, wanted)
+        stable_end, end = self._reader.end_offset(replica, READ_COMMITTED), log.written_end_offset
+        committed = partial(_unless_deleted, replica, self._search.search)
+        batches = partial(_unless_deleted, replica, partial(self._scan_batches, replica))
+        with scans.reporting():
+            work = [
+                (committed, range(log.start_offset, stable_end)),
+                (batches, range(stable_end, end)),
+            ]
+            work += [(batches, offsets) async for offsets in self._aborted(replica, stable_end)]
+            matched: list[ErasedRun] = []
+            for step, offsets in work:
+                async for found in scans.run(step, offsets):
+                    matched += found.ranges
+                    yield found
+            async for url, listing in set_aside_listings(self._replicas, log.key):
+                own = ErasedOffsets(matched)
+                async for found in self._in_listing(scans, listing, log.config, listing.offsets):
+                    if _names_other_records(found.ranges, log, own):
+                        raise StorageError(
+                            f"{url} lists matching lines from a copy of this cluster, whose "
+                            "offsets the log uses for other lines; delete that file, and retry"
+                        )
+                    yield found
+        replica.check_readable()
+        if replica.state.leader_epoch != epoch:
+            raise ServiceError(Reason.NOT_LEADER, "the leader changed during the scan")
+
+    async def in_backup(
+        self, key: LogKey, topic: str, wanted: Wanted, end_offset: int | None = None
+    ) -> AsyncIterator[Found]:
+        """Scan the records below an offset in the continuous backup. The topic may be deleted."""
+        scans = _Scans(key, topic, wanted)
+        with scans.reporting():
+            if end_offset == 0 or (backup := await backup_listing(self._replicas, key)) is None:
+                return
+            listing, config = backup
+            offsets = range(listing.offsets.start, end_offset or listing.offsets.stop)
+            async for found in self._in_listing(scans, listing, config, offsets):
+                yield found
+
+    async def _in_listing(
+        self, scans: _Scans, listing: Listing, config: LogConfig, offsets: range
+    ) -> AsyncIterator[Found]:
+        archive = self._search.archive
+        rows = partial(archive.search_in, listing, config)
+        batches = partial(archive.scan_batches, listing, config)
+        async for entry in listing.entries(offsets.start, offsets.stop):
+            own = range(entry.base_offset, min(entry.end_offset, offsets.stop))
+            work: list[tuple[_Step, range]] = [(batches, own)]
+            if isinstance(entry, ArchivedSegment):
+                aborted = _aborted_offsets(await listing.aborted(entry), own)
+                work = [(rows, own), *((batches, part) for part in aborted)]
+            for step, part in work:
+                async for found in scans.run(step, part):
+                    yield found
+
+    async def _aborted(self, replica: Replica, end_offset: int) -> AsyncIterator[range]:
+        """Yield ranges that include all aborted records below an offset."""
+        log = replica.log
+        # In this order, the archive has whatever an eviction removes from the index.
+        index, local_start = log.aborted, log.local_start_offset
+        local = partial(_aborted_offsets, index, range(local_start, end_offset))
+        for offsets in await run_job(self._replicas.context.reads, local):
+            yield offsets
+        if (start_offset := log.start_offset) < local_start:
+            listing = await self._reader.remote().access.listing(log.key, local_start - 1)
+            async for entry in listing.entries(start_offset, local_start):
+                own = range(entry.base_offset, min(entry.end_offset, local_start))
+                for offsets in _aborted_offsets(await listing.aborted(entry), own):
+                    yield offsets
+
+    async def _scan_batches(
+        self, replica: Replica, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        """Scan the first batches of some offsets, whether or not they are committed."""
+        log, start, end = replica.log, request.start_offset, request.end_offset
+
+        def read() -> Run:
+            if start < replica.last_stable_offset:
+                read = partial(self._reader.read, replica, READ_UNCOMMITTED, verified=True)
+                return read(start, _READ_BYTES, end)
+            return measure(
+                log.read(start, _READ_BYTES, log.written_end_offset, verified=True), start
+            )
+
+        run = await self._reader.read_on_pool(replica, start, read, lambda run: len(run.data))
+        if not run.data:
+            raise ServiceError(Reason.NOT_LEADER, "the log was truncated during the scan")
+        source = pb.SegmentSource(
+            frames=bytes(run.data), log_append_time=log.config.log_append_time
+        )
+        task = pb.ScanTask(request=request, segment=source)
+        task.request.end_offset = min(end, run.next_offset)
+        if (result := await self._workers.run(task)).HasField("unreadable"):
+            raise StorageError(result.unreadable)
+        if run.next_offset < end:
+            result.response.remaining.add(start_offset=run.next_offset, end_offset=end)
+        return result.response
+
+
+async def _unless_deleted(
+    replica: Replica, step: _Step, request: pb.SearchSpanRequest
+) -> pb.SearchSpanResponse:
+    """Run a step for the offsets that are still in the log."""
+    while (start := max(request.start_offset, replica.log.start_offset)) < request.end_offset:
+        request.start_offset = start
+        try:
+            response = await step(request)
+        except ServiceError:
+            if replica.log.start_offset <= start:
+                raise
+        else:
+            if response.error != Reason.OFFSET_OUT_OF_RANGE.number:
+                return response
+    return pb.SearchSpanResponse()
+
+
+def _aborted_offsets(index: AbortedIndex, offsets: range) -> list[range]:
+    """Return few ranges that include the aborted records among some offsets."""
+    merged: list[range] = []
+    transactions = index.between(offsets.start, offsets.stop)
+    for first, marker in sorted((each.first_offset, each.marker_offset) for each in transactions):
+        start, end = max(first, offsets.start), min(marker, offsets.stop)
+        if merged and start <= merged[-1].stop + _BRIDGED_OFFSETS:
+            merged[-1] = range(merged[-1].start, max(end, merged[-1].stop))
+        else:
+            merged.append(range(start, end))
+    return merged
+
+
+def _names_other_records(runs: Iterable[ErasedRun], log: Log, own: ErasedOffsets) -> bool:
+    """Return True if erasing set-aside records would also erase records that do not match."""
+    return any(
+        log.epochs.epoch_of(offset) == epoch and not own.within(offset, offset + 1, epoch)
+        for start, end, epoch in runs
+        for offset in range(max(start, log.start_offset), min(end, log.end_offset))
+    )

@@ -1,0 +1,61 @@
+"""Lists the records that the archive's store has outside of a partition's log."""
+
+from collections.abc import AsyncIterator
+
+from millstream_metadata.image_codec import decode_image
+from millstream_metadata.topics import topic_config
+from millstream_server.archive.manifests.format import ObjectRef, decode_page
+from millstream_server.archive.manifests.names import PartitionFolder, root_of
+from millstream_server.backup.format.manifest import decode_manifest
+from millstream_server.backup.points import read_point
+from millstream_server.broker.archiving.set_aside import has_entries
+from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.log_key import LogKey
+
+
+async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogConfig] | None:
+    """Return a partition of the continuous backup with its timestamp type, or None if the backup
+    lacks it. Raises StoreError and StorageError."""
+    context, image = replicas.context, replicas.context.cluster.image
+    if (commit := image.backups.commit) is None:
+        return None
+    if context.archive is None:
+        raise StorageError(f"node {context.node_id} has no archive.url to read the backup")
+    store, root = (
+        replicas.reader.remote().access.sources.store(context.archive.store.url),
+        root_of(image),
+    )
+    ref = ObjectRef(commit.point.name, commit.point.size_bytes, commit.point.crc32c)
+    point = await store.wait(read_point(store.objects, root, ref))
+    for topic in (topic for topic in point.topics if topic.topic_id == key.topic_id.hex()):
+        for backup in (each for each in topic.partitions if each.partition == key.partition):
+            folder = topic.folder(root, key.partition)
+            manifest = await store.wait(
+                store.manifests.load(folder, backup.manifest, decode_manifest)
+            )
+            offsets = range(manifest.start_offset, manifest.end_offset)
+            configs = decode_image(topic.settings).topics[key.topic_id].configs
+            settings = topic_config.settings(configs, context.config.topic_defaults)
+            config = LogConfig(
+                log_append_time=settings.original_log_append_time, was_retyped=settings.was_retyped
+            )
+            return Listing(key, store, folder, manifest.spans, offsets, is_backup=True), config
+    return None
+
+
+async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[tuple[str, Listing]]:
+    """Yield the URL and the segments of each set-aside list of a partition. Raises StoreError and
+    CorruptManifestError."""
+    archive, image = replicas.context.archive, replicas.context.cluster.image
+    if archive is None or image.archive.pointer(*key) is None:
+        return
+    store = replicas.reader.remote().access.sources.store(archive.store.url)
+    folder = PartitionFolder.of(image, *key)
+    async for listed in store.objects.objects(folder.published_path):
+        if has_entries(listed.key):
+            segments = decode_page(await store.objects.get(listed.key)).segments
+            offsets = range(segments[0].base_offset, segments[-1].end_offset)
+            yield f"{store.url}/{listed.key}", Listing(key, store, folder, segments, offsets)
