@@ -361,16 +361,24 @@ class BrokerApp:
         return ArchiveBinding(store, self._cluster, self._random, config.check_interval_ms)
 
     def _attach_archive(self, archive: "ArchiveBinding") -> None:
-        from millstream_server.broker.replicas.archived.reads import ArchivedReads
-
         self._archive = archive
         self._archive_loops["broker-checks-archive"] = archive.run
         self._attach_archiver(archive)
-        reads = ArchivedReads(
-            self.replicas.context, archive, self._files, self._thread("archive-cache")
-        )
+        self._archive_loops["broker-reads-archive"] = self._attach_reads()
+
+    def _attach_reads(self) -> Callable[[], Coroutine[None, None, None]]:
+        from millstream_server.broker.replicas.archived.reads import ArchivedReads
+
+        thread = self._thread("archive-cache")
+        reads = ArchivedReads(self.replicas, self._archive, self._files, thread)
         self.replicas.reader.archived = reads
-        self._archive_loops["broker-reads-archive"] = reads.run
+        return reads.run
+
+    def _notice_restore(self, _delta: object) -> None:
+        """A broker without an archive needs remote reads only once a restore has begun."""
+        if self.replicas.reader.archived is None and self._cluster.image.backups.sources:
+            run = self._attach_reads()
+            self._tasks.append(asyncio.create_task(run(), name="broker-reads-backup"))
 
     def _attach_archiver(self, archive: "ArchiveBinding") -> None:
         from millstream_server.broker.archiving.archiver import Archiver
@@ -466,6 +474,7 @@ class BrokerApp:
         self._unsubscribe = [
             self._cluster.subscribe(subscriber)
             for subscriber in (
+                self._notice_restore,
                 self._reconciler.image_changed,
                 self._leader.image_changed,
                 self._keeper.image_changed,
@@ -473,7 +482,7 @@ class BrokerApp:
                 self._erasing.image_changed,
             )
         ]
-        self._tasks = [
+        self._tasks += [
             asyncio.create_task(self._reconciler.run(), name="broker-follows-image"),
             asyncio.create_task(self._upkeep.run(), name="broker-upkeep"),
             asyncio.create_task(self._upkeep.free_disk(), name="broker-frees-disk"),
