@@ -61,8 +61,13 @@ async def set_aside_pages(
 ) -> AsyncIterator[tuple[str, Page]]:
     """Yield the key and the content of each list that has entries. Raises like ``pinned_names``."""
     for key in map(manifest.folder.published_key, published):
-        if key.endswith(SET_ASIDE) and not key.endswith(_UNLISTED):
+        if has_entries(key):
             yield key, decode_page(await manifest.context.archive.store.get(key))
+
+
+def has_entries(key: str) -> bool:
+    """Return True if an object of the published folder is a page of set-aside segments."""
+    return key.endswith(SET_ASIDE) and not key.endswith(_UNLISTED)
 
 
 def _decode_names(list_name: str, data: bytes) -> list[str]:

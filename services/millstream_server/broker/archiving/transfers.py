@@ -41,7 +41,7 @@ _DOWNLOAD_BYTES = 4 * 1024 * 1024
 _NOTHING = ErasedOffsets()
 
 
-class _UnusableFilesError(StorageError):
+class UnusableFilesError(StorageError):
     """Files that were to be uploaded are missing or corrupt, or have changed."""
 
 
@@ -124,14 +124,14 @@ class SegmentCopies:
             entry = await run_job(context.thread, partial(upload.open, self._files, paths))
             result = await context.broker.rewrites.run(VerifyJob(paths))
             if not isinstance(result, Verified) or result.needs_refresh:
-                raise _UnusableFilesError(f"{paths.parquet} failed its verification")
+                raise UnusableFilesError(f"{paths.parquet} failed its verification")
             try:
                 await upload.write(context.archive.store, self._folder)
             except (CorruptSourceError, OSError) as error:
                 # Some objects may exist already, so the retry needs new names.
                 raise LogChangedError(f"a file changed during its upload: {error}") from error
         except (CorruptBatchError, CorruptSegmentError, OSError) as error:
-            raise _UnusableFilesError(f"{paths.parquet} cannot be read: {error}") from error
+            raise UnusableFilesError(f"{paths.parquet} cannot be read: {error}") from error
         finally:
             context.thread.submit(upload.close, _ignore)
         return entry
@@ -205,7 +205,7 @@ class Transfers(SegmentCopies):
         check_current()  # Otherwise the log may have forgotten the epochs and transactions.
         if offsets.start == segment.base_offset and not segment.is_truncated:
             # A rewrite derives a new index, and finds out whether the records are corrupt.
-            with suppress(_UnusableFilesError):
+            with suppress(UnusableFilesError):
                 return await self._send(upload, segment.sealed_paths)
             check_current()
         source = SealedSource(segment.sealed_paths, segment.base_offset, offsets.stop)
