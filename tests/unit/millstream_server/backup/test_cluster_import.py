@@ -1,0 +1,103 @@
+"""The metadata writes that import a backup point."""
+
+from itertools import islice
+
+import pytest
+
+from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.export import export_metadata
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
+from millstream_raft.consensus import ENTRY_BYTES_MAX
+from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.backup.restoring.cluster import ClusterImport
+from millstream_server.backup.restoring.topics import LEADER_EPOCH_STEP, Restore
+from tests.fakes import metadata_images as images
+from tests.fakes.metadata_requests import execute
+
+DAY_MS = 86_400_000
+RESTORES = ClusterDefaults(restores=True, auto_create_topics=True)
+ORDERS, ERASURES = images.topic_id(1), images.topic_id(2)
+
+
+def empty(retention_ms=DAY_MS):
+    image = images.image_with(1)
+    report = {"node_id": 1, "settings": [{"name": "log.retention.ms", "value": retention_ms}]}
+    return images.after(image, images.raise_version(image), images.command(report_retention=report))
+
+
+def original(*commands):
+    topic = {"assignments": [{"replica_ids": [1]}], "min_isr": 1, "flush_mode": "fsync"}
+    orders = {"name": "orders", "topic_id": ORDERS, "configs": {"retention.ms": str(DAY_MS)}}
+    erasures = {"name": "__erasures", "topic_id": ERASURES, "internal": True}
+    destination = {"name": "oncall", "url": "http://127.0.0.1/hunter2"}
+    return images.after(
+        empty(30 * DAY_MS),
+        images.command(add_topic=topic | orders),
+        images.command(add_topic=topic | erasures),
+        images.command(change_security={"credentials": [{"user": "ann", "mechanism": 1}]}),
+        images.command(change_catalog={"revision": 1, "destinations": [destination]}),
+        *commands,
+    )
+
+
+def plan_of(image, age_ms=0):
+    offsets = {"start_offset": 0, "log_start_offset": 1, "end_offset": 2}
+    backup = PartitionBackup(partition=0, manifest=ObjectRef("m", 1, 1), erasure=1, **offsets)
+    topics = tuple(
+        TopicBackup(name=topic.name, topic_id=topic_id.hex(), partitions=(backup,))
+        for topic_id, topic in image.topics.items()
+    )
+    metadata = export_metadata(image)
+    point = Point(cluster_id="c", sequence=1, cut_ms=0, metadata=metadata, topics=topics)
+    return ClusterImport(Restore("file:///b", "c/r", point, age_ms))
+
+
+def imported(plan, image=None, steps=None):
+    image = image or empty()
+    for request in islice(plan.requests(image), steps):
+        assert request.ByteSize() < ENTRY_BYTES_MAX
+        image, _ = execute(image, request, defaults=RESTORES)
+    return image
+
+
+@pytest.mark.parametrize("steps", range(6))
+def test_an_interrupted_import_admits_no_other_topic_and_can_be_resumed(steps):
+    plan = plan_of(original())
+    partial = imported(plan, steps=steps)
+    with pytest.raises(ServiceError, match="being restored"):
+        execute(partial, ExecuteRequest(auto_create_topic={"name": "a"}), defaults=RESTORES)
+    image = imported(plan, partial)
+    assert not image.awaits_import
+    assert (image.topic_ids, image.security) == (original().topic_ids, original().security)
+    assert image.topics[ORDERS].configs == original().topics[ORDERS].configs
+    assert image.partition(ORDERS, 0).leader_epoch == LEADER_EPOCH_STEP
+    assert image.backups.source(ORDERS, 0).start_offset == 1
+    assert image.retention.applied() == {"log.retention.ms": 30 * DAY_MS}
+    assert image.catalog.destinations["oncall"].url == ""
+
+
+def test_the_retention_of_an_old_backup_is_extended_by_its_age_with_a_warning():
+    plan = plan_of(original(), 100 * DAY_MS)
+    image = imported(plan)
+    assert image.retention.applied() == {"log.retention.ms": 130 * DAY_MS}
+    assert image.topics[ORDERS].configs["retention.ms"] == str(101 * DAY_MS)
+    assert sum("extended" in warning for warning in plan.warnings()) == 2
+
+
+def test_a_restored_cluster_repeats_the_erasures_before_the_cut_that_a_manifest_lacks():
+    erasures = [
+        {"erasure": {"erasure_id": bytes([end]), "topic_ids": [ORDERS], "log_end_offset": end}}
+        for end in (1, 2, 3)
+    ]
+    image = original(*(images.command(change_backups=erasure) for erasure in erasures))
+    state = imported(plan_of(image)).backups
+    assert state.last_erasure == 2
+    assert [erasure.number for erasure in state.pending_erasures()] == [2]
+
+
+def test_more_users_than_fit_into_one_entry_are_imported():
+    users = [{"user": f"u{n}", "mechanism": 1, "salt": bytes(1000)} for n in range(1500)]
+    image = original(images.command(change_security={"credentials": users}))
+    assert imported(plan_of(image)).security == image.security
