@@ -55,10 +55,10 @@ def without_erased(batch: bytes, header: BatchHeader, erased: ErasedOffsets) -> 
             if header.is_kafka and len(payload) <= _PLAIN_BYTES_MAX:
                 attributes &= ~CODEC_MASK
             return [_build(payload, header._replace(attributes=attributes), rows)]
-    return list(_divided(header, rows))
+    return list(divided(header, rows))
 
 
-def _divided(header: BatchHeader, rows: Sequence[Row]) -> Iterator[bytes]:
+def divided(header: BatchHeader, rows: Sequence[Row]) -> Iterator[bytes]:
     """Yield a batch in the original format for each run of records, and an empty one per gap."""
     offset = header.base_offset
     for _, numbered in groupby(enumerate(rows), lambda item: item[1].offset - item[0]):
@@ -85,3 +85,6 @@ def _build(payload: bytes, header: BatchHeader, rows: Sequence[Row]) -> bytes:
     newest_ms = min(header.max_timestamp_ms, max(row.timestamp_ms for row in rows))
     header = header._replace(record_count=len(rows), max_timestamp_ms=newest_ms)
     return stored_batch(compressed(payload, header), header)
+
+
+_divided = divided
