@@ -65,7 +65,9 @@ class Compacting:
         candidates = [
             replica
             for key, replica in self._replicas.by_key.items()
-            if replica.log.config.compacted and replica.log.segment_count > 1 and key not in restoring
+            if replica.log.config.compacted
+            and replica.log.segment_count > 1
+            and key not in restoring
         ]
         # Compaction needs free disk space before it can release any.
         while candidates and not self._context.disk.refuses:
