@@ -40,6 +40,8 @@ class Group:
     help: str
     commands: Sequence["Command | Group"]
     aliases: Sequence[str] = ()
+    # The subcommand that runs if the arguments name none.
+    default: str = ""
 
 
 # In the order of the help.
@@ -186,6 +188,17 @@ COMMANDS: Sequence[Command | Group] = (
     ),
     Command("restore", "restore:restore", Access.WRITE),
     Group(
+        "backup",
+        "Back up the cluster, and check its backups.\n\n"
+        "`millstream backup URL` is short for `millstream backup create URL`.",
+        (
+            Command("create", "backup:create", Access.WRITE),
+            Command("status", "backup_status:status", Access.READ),
+            Command("verify", "backup:verify", Access.LOCAL),
+        ),
+        default="create",
+    ),
+    Group(
         "user",
         "Create and delete users, and change their passwords.",
         (
@@ -260,9 +273,19 @@ COMMANDS: Sequence[Command | Group] = (
 class LazyGroup(TyperGroup):
     """A group that builds each of its commands on first use. By default it is the root group."""
 
-    def __init__(self, entries: Sequence[Command | Group] = COMMANDS, **settings: Any) -> None:
+    def __init__(
+        self, entries: Sequence[Command | Group] = COMMANDS, default: str = "", **settings: Any
+    ) -> None:
         super().__init__(**settings)
+        self._default = default
         self.commands = _LazyCommands(entries)  # type: ignore[assignment]
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Insert the default subcommand if the arguments name none."""
+        is_named = args and args[0] in (*self.commands, *ctx.help_option_names)
+        if self._default and not is_named and not ctx.resilient_parsing:
+            args = [self._default, *args]
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names of the commands without building them."""
@@ -308,7 +331,12 @@ def _build(entry: Command | Group, name: str) -> Any:
     hidden = name != entry.name
     if isinstance(entry, Group):
         return LazyGroup(
-            entry.commands, name=name, help=entry.help, hidden=hidden, no_args_is_help=True
+            entry.commands,
+            entry.default,
+            name=name,
+            help=entry.help,
+            hidden=hidden,
+            no_args_is_help=True,
         )
     module, _, function_name = entry.function.partition(":")
     function = getattr(import_module(f"millstream_server.cli.commands.{module}"), function_name)
