@@ -7,14 +7,13 @@ continues at its end. Readers use the backup from there up to the local log star
 from contextlib import suppress
 from functools import partial
 
-import google_crc32c
-
 from millstream_server.archive.manifests.changes import Change
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
 from millstream_server.archive.manifests.names import Stem
 from millstream_server.archive.segment_upload import SegmentUpload
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.manifest import Entry
+from millstream_server.backup.loader import BackupLoader
 from millstream_server.broker.archiving.transfers import Transfers, UnusableFilesError
 from millstream_server.broker.replicas.archived.listing import Listing
 from millstream_server.broker.replicas.jobs import run_job
@@ -26,7 +25,6 @@ _COMMIT_SEGMENTS = 32
 _COMMIT_BYTES = 64 * 1024 * 1024
 # Consecutive chunks are sealed together, up to this uncompressed size.
 _SEALED_BYTES = 64 * 1024 * 1024
-_DOWNLOAD_BYTES = 4 * 1024 * 1024
 
 
 class Restoring(Transfers):
@@ -94,22 +92,12 @@ class Restoring(Transfers):
             return await self._send_part(upload, source, entry.size_bytes, lambda _: None)
 
     async def _fetch(self, listing: Listing, ref: ObjectRef, path: str) -> None:
-        """Download an object, and verify its checksum."""
-
-        def write(position: int, data: memoryview, checksum: int) -> int:
-            self._write(path, position, data)
-            return google_crc32c.extend(checksum, bytes(data))
-
-        store, key, checksum = listing.store.objects, listing.folder.key(ref.name), 0
-        for position in range(0, ref.size_bytes, _DOWNLOAD_BYTES):
-            data = await store.get_range(
-                key, position, min(_DOWNLOAD_BYTES, ref.size_bytes - position)
+        position = 0
+        async for data in BackupLoader(listing.store.objects).content(listing.folder, ref):
+            await run_job(
+                self._context.thread, partial(self._write, path, position, memoryview(data))
             )
-            checksum = await run_job(self._context.thread, partial(write, position, data, checksum))
-        if checksum != ref.crc32c:
-            raise StoreError(
-                Cause.CORRUPT, f"{store.url}/{key} is corrupt: its checksum does not match"
-            )
+            position += len(data)
 
     async def _seal(
         self, listing: Listing, first: Entry, wanted: range, stem: Stem

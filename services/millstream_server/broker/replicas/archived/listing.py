@@ -55,9 +55,12 @@ class Listing(Struct, frozen=True):
         """Yield the entries that serve a range of offsets. ``where`` filters pages too."""
         bounds = max(start_offset, self.offsets.start), min(end_offset, self.offsets.stop)
         for span in filter(where, between(self.spans, *bounds)):
-            entries = await self.page(span) if isinstance(span, PageRef) else [span]
-            for entry in filter(where, between(entries, *bounds)):
-                yield entry
+            entries: Sequence[Entry] = (
+                await self.page(span) if isinstance(span, PageRef) else [span]
+            )
+            for entry in between(entries, *bounds):
+                if where is None or where(entry):
+                    yield entry
 
     async def entry_at(self, offset: int) -> Entry:
         """Return the entry that serves an offset. Raises StorageError without one."""

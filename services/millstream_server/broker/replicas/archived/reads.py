@@ -45,7 +45,7 @@ class ArchivedReads:
     def __init__(
         self, replicas: Replicas, archive: ArchiveBinding | None, files: Files, thread: Executor
     ) -> None:
-        self._context = context = getattr(replicas, "context", replicas)
+        self._context = context = replicas.context
         self._archive = archive
         self._spans = context.directory.filled
         folder = CacheFolder(files, f"{context.directory.path}/{_CACHE_FOLDER}", thread)

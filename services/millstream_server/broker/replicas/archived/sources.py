@@ -13,13 +13,13 @@ from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.loader import ManifestLoader, between
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.manifest import Gap, Manifest, decode_manifest
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
-from millstream_server.broker.replicas.archived.watched_store import LOST, WatchedStore
+from millstream_server.broker.replicas.archived.watched_store import WatchedStore
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import ErasedOffsets, erased_in
 from millstream_server.storage.model.aborted import AbortedTransaction
@@ -31,9 +31,10 @@ from millstream_server.storage.model.log_key import LogKey
 class OpenSource:
     """The restore source of one partition."""
 
-    def __init__(self, listing: Listing, recopied_ms: int | None) -> None:
+    def __init__(self, listing: Listing, cut_ms: int) -> None:
+        """``cut_ms`` is at or before the cut of the point that is being restored."""
         self.listing = listing
-        self._recopied_ms = recopied_ms
+        self._cut_ms = cut_ms
         # Listings of later points, which replace the original's entries. They do not overlap.
         self._replacements: list[Listing] = []
 
@@ -56,9 +57,7 @@ class OpenSource:
         offsets = listing.offsets
         if listing.spans and not any(listing is other for other in self._replacements):
             offsets = listing.offsets_of(next(between(listing.spans, offset, offset + 1)))
-        newest = await _newest_manifest(listing)
-        # A later compaction removes values whose successors the restored log does not have.
-        if newest is None or newest.recopied_ms != self._recopied_ms:
+        if (newest := await self._newest_manifest()) is None:
             return False
         if offset not in (same := _same_offsets(listing, offsets, newest)):
             return False
@@ -72,13 +71,26 @@ class OpenSource:
         ] + [other]
         return True
 
+    async def _newest_manifest(self) -> Manifest | None:
+        listing, store, root = self.listing, self.listing.store, self.listing.folder.root
+        point = await store.wait(newest_point(store.objects, root))
+        for folder, backup in point.partitions(root) if point else ():
+            # A later compaction removes values whose successors the restored log does not have.
+            is_recopied = (backup.recopied_ms or 0) > self._cut_ms
+            has_grown = backup.end_offset > listing.offsets.stop
+            if folder.path == listing.folder.path and not (is_recopied and has_grown):
+                return await store.wait(
+                    store.manifests.load(folder, backup.manifest, decode_manifest)
+                )
+        return None
+
 
 class Sources:
     """The restore sources of one broker. Call its methods on the event loop."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
-        self._context = getattr(replicas, "context", replicas)
+        self._context = replicas.context
         self._stores: dict[str, WatchedStore] = {}
         self._opened: list[ObjectStore] = []
         self._sources: dict[LogKey, OpenSource] = {}
@@ -154,7 +166,10 @@ class Sources:
             erased=await self._erased(source, manifest),
             epochs=manifest.epochs,
         )
-        return OpenSource(listing, manifest.recopied_ms)
+        origin = self._context.cluster.image.backups.origin
+        if origin is not None and source.topic_id == source.source_topic_id:
+            return OpenSource(listing, origin.cut_ms)
+        return OpenSource(listing, max(0, manifest.total.append_timestamp_ms))
 
     async def _erased(self, source: RestoreSource, manifest: Manifest) -> ErasedOffsets:
         """Return the records of the erasures that were still pending in the backup."""
@@ -169,15 +184,6 @@ class Sources:
         except ServiceError as error:
             raise StorageError(f"the erased offsets cannot be read: {error.message}") from None
         return erased_in(erasures, source.source_topic_id, source.partition)
-
-
-async def _newest_manifest(listing: Listing) -> Manifest | None:
-    store, root = listing.store, listing.folder.root
-    point = await store.wait(newest_point(store.objects, root))
-    for folder, backup in point.partitions(root) if point else ():
-        if folder.path == listing.folder.path:
-            return await store.wait(store.manifests.load(folder, backup.manifest, decode_manifest))
-    return None
 
 
 def _same_offsets(listing: Listing, offsets: range, newest: Manifest) -> range:
