@@ -301,6 +301,7 @@ class ErasureStatus(_message.Message):
     SEPARATE_BACKUPS_FIELD_NUMBER: _builtins.int
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
     RESTORED_BACKUP_FIELD_NUMBER: _builtins.int
+    INCLUDES_ALERTS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Increases with each erasure."""
     created_ms: _builtins.int
@@ -315,6 +316,8 @@ class ErasureStatus(_message.Message):
     """Why the continuous backup makes no progress, if a reason is known."""
     restored_backup: _builtins.str
     """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
+    includes_alerts: _builtins.bool
+    """True once the erasure has been extended to the alert topics."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of its topics, except deleted ones."""
@@ -340,10 +343,11 @@ class ErasureStatus(_message.Message):
         separate_backups: _abc.Iterable[_builtins.str] | None = ...,
         backup_problem: _builtins.str = ...,
         restored_backup: _builtins.str = ...,
+        includes_alerts: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "includes_alerts", b"includes_alerts", "is_complete", b"is_complete", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

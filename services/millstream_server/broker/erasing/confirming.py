@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
+from contextlib import suppress
 from contextvars import Context
 
 import structlog
@@ -90,7 +91,10 @@ class Plans:
 
     async def _follow_up(self, plan: Plan, number: int) -> None:
         """Erase the copies in alerts once the evaluator cannot read the lines again."""
+        cluster = self._context.replicas.context.cluster
         while self._may_be_served(number):
+            with suppress(ServiceError):
+                await cluster.wait_for_version(cluster.image.version + 1)
             await asyncio.sleep(_POLL_S)
         request = broker_pb.FindAlertCopiesRequest(
             wanted=plan.wanted, forget=True, were_found=plan.summary.alert_count > 0

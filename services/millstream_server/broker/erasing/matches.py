@@ -1,7 +1,6 @@
 """Collects all matches of an erasure's query in one partition."""
 
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from collections.abc import AsyncIterator
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
@@ -44,17 +43,16 @@ async def find_matches(
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
 
-    async def collect(pieces: AsyncGenerator[Found, None]) -> None:
-        async with aclosing(pieces):
-            async for found in pieces:
-                runs.extend(map(ErasedRun._make, found.ranges))
-                check_run_count(len(runs))
-                for hit in found.samples[: SAMPLES_MAX - len(response.samples)]:
-                    text = hit.record.value_text or hit.record.value.decode(errors="replace")
-                    sample = response.samples.add(topic=topic).record
-                    sample.partition, sample.offset = key.partition, hit.record.offset
-                    sample.timestamp_ms = hit.record.timestamp_ms
-                    sample.value_text = text[:_SAMPLE_LENGTH_MAX]
+    async def collect(pieces: AsyncIterator[Found]) -> None:
+        async for found in pieces:
+            runs.extend(found.ranges)
+            check_run_count(len(runs))
+            for hit in found.samples[: SAMPLES_MAX - len(response.samples)]:
+                text = hit.record.value_text or hit.record.value.decode(errors="replace")
+                sample = response.samples.add(topic=topic).record
+                sample.partition, sample.offset = key.partition, hit.record.offset
+                sample.timestamp_ms = hit.record.timestamp_ms
+                sample.value_text = text[:_SAMPLE_LENGTH_MAX]
 
     start_offset = None
     if not request.is_deleted:

@@ -8,10 +8,16 @@ from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.names import root_of
+from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.format.point import Point
+from millstream_server.backup.points import read_point
 from millstream_server.broker.erasing.alert_copies import find_alert_copies
 from millstream_server.broker.erasing.context import ErasingContext
 from millstream_server.broker.erasing.matches import SAMPLES_MAX, check_run_count
 from millstream_server.broker.erasing.selection import Target, select_targets
+from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.erasure.wire import record_count, run_count
 from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
 from millstream_server.runtime.rpc.access import Access
@@ -63,7 +69,7 @@ class Plan:
 
     async def _candidates(self) -> list[Target]:
         broker = self._context.replicas.context
-        point, image = await committed_point(broker), self._context.image
+        point, image = await _committed_point(broker), self._context.image
         existing = [
             Target(
                 topic.name,
@@ -135,6 +141,20 @@ class Plan:
             "if that value must go too, erase again with only that part"
             for name in sorted(set(copies.similar_fields))
         )
+
+
+async def _committed_point(broker: BrokerContext) -> Point | None:
+    image = broker.cluster.image
+    if (commit := image.backups.commit) is None:
+        return None
+    problem = f"broker {broker.node_id} cannot read the continuous backup, so nothing was erased"
+    if broker.archive is None:
+        raise ServiceError(Reason.INVALID_CONFIG, f"{problem}: set its archive.url")
+    ref = ObjectRef(commit.point.name, commit.point.size_bytes, commit.point.crc32c)
+    try:
+        return await read_point(broker.archive.store, root_of(image), ref)
+    except StoreError as error:
+        raise ServiceError(Reason.UNAVAILABLE, f"{problem}: {error}", indeterminate=False) from None
 
 
 def _check(wanted: pb.PlanErasureRequest) -> list[str]:

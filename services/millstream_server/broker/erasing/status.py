@@ -41,6 +41,7 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         created_ms=erasure.created_ms,
         topics=sorted(topic.name for topic in topics),
         record_count=erasure.record_count,
+        includes_alerts=len(parts) > 1,
         waits_for_backup=not all(part.is_backup_clean for part in parts),
         separate_backups=sorted(
             url for url, known in backups.destinations.items() if known.erasure < parts[-1].number

@@ -97,6 +97,11 @@ def _erase(
     number = client.erase(plan)
     output.note(f"erasure {number} has begun, and continues if this command stops")
     status, has_archive = _wait(invocation, client, number, wait_s)
+    if status.is_complete and plan.alert_count and not status.includes_alerts:
+        raise CommandError(
+            "the records are erased, but a broker restarted before it had erased their values "
+            "from the alerts; run the command again"
+        )
     if status.is_complete and output.prints_tables:
         places = "all replicas, the archive and its backup" if has_archive else "all replicas"
         output.line(f"erased {effects} from {places}")

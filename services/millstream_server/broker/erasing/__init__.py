@@ -1,0 +1,1 @@
+"""Finds the records of an erasure, stores their offsets, and drives their removal."""
