@@ -11,7 +11,7 @@ from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.partition import PartitionArchiver
-from millstream_server.broker.archiving.set_aside import SET_ASIDE
+from millstream_server.broker.archiving.set_aside import UNLISTED
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.errors import StorageError
@@ -103,8 +103,8 @@ class Archiver:
         return await asyncio.shield(task)
 
     async def set_aside_lists(self, key: LogKey) -> list[str]:
-        """Return the URLs of a led partition's lists of set-aside segments. An erasure cannot find
-        the records that only those segments have. Raises ServiceError."""
+        """Return the URLs of a led partition's lists of set-aside objects whose manifest was lost.
+        An erasure can neither search nor rewrite those objects. Raises ServiceError."""
         context = self._context
         if (partition := self._partition_of(context.replicas.find(*key))) is None:
             return []
@@ -114,4 +114,4 @@ class Archiver:
         except StoreError as error:
             raise ServiceError(Reason.UNAVAILABLE, str(error)) from error
         url = f"{context.archive.store.url.rstrip('/')}/{folder}"
-        return [f"{url}/{name}" for name in names if name.endswith(SET_ASIDE)]
+        return [f"{url}/{name}" for name in names if name.endswith(UNLISTED)]

@@ -20,7 +20,7 @@ from millstream_server.broker.archiving.led_manifest import LedManifest
 
 SET_ASIDE = ".set-aside.json"
 # Such a list has only the names of objects, because their entries may be lost.
-_UNLISTED = f".names{SET_ASIDE}"
+UNLISTED = f".names{SET_ASIDE}"
 
 
 async def set_aside(
@@ -41,7 +41,7 @@ async def set_aside(
 
 async def set_aside_unlisted(manifest: LedManifest, head: Head, names: Sequence[str]) -> None:
     """Pin objects by their names. Raises StoreError."""
-    key = manifest.folder.published_key(f"{manifest.new_stem(head)}{_UNLISTED}")
+    key = manifest.folder.published_key(f"{manifest.new_stem(head)}{UNLISTED}")
     await manifest.context.archive.store.put(key, json.encode(names))
 
 
@@ -67,11 +67,11 @@ async def set_aside_pages(
 
 def has_entries(key: str) -> bool:
     """Return True if an object of the published folder is a page of set-aside segments."""
-    return key.endswith(SET_ASIDE) and not key.endswith(_UNLISTED)
+    return key.endswith(SET_ASIDE) and not key.endswith(UNLISTED)
 
 
 def _decode_names(list_name: str, data: bytes) -> list[str]:
-    if not list_name.endswith(_UNLISTED):
+    if not list_name.endswith(UNLISTED):
         return [name for segment in decode_page(data).segments for name in segment.names]
     try:
         return json.decode(data, type=list[str])

@@ -136,6 +136,9 @@ async def test_an_erasure_waits_for_a_conflict_and_then_rewrites_set_aside_segme
     await brokers.context.archiving.resume(brokers.key)
     assert await wipe(node, TOPIC, 0) == (False, True)
     assert not places(brokers, brokers.lines[0], "node-2")
-    [url] = await brokers.context.archiving.set_aside_lists(brokers.key)
-    [page] = (data for key, data in brokers.bucket.objects.items() if url.endswith(key))
+    [page] = (data for key, data in brokers.bucket.objects.items() if "set-aside" in key)
     assert brokers.rows(json.loads(page)["segments"]) == brokers.lines[1:]
+    key = brokers.folder.published_key("lost.names.set-aside.json")
+    await brokers.store.put(key, b"[]")
+    [unreachable] = await brokers.context.archiving.set_aside_lists(brokers.key)
+    assert unreachable.endswith(key)
