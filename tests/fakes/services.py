@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE
 from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
+from millstream_server.broker.admin.restores import RESTORE_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
@@ -41,6 +42,7 @@ PUBLIC_SERVICES = (
     LINE_SERVICE,
     METADATA_SERVICE,
     MONITORING_SERVICE,
+    RESTORE_SERVICE,
     SAVED_SEARCH_SERVICE,
     SEARCH_SERVICE,
     SECURITY_SERVICE,
