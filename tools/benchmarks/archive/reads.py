@@ -52,7 +52,7 @@ def _archive(line_count: int, servers: Servers, report: Report) -> tuple[Facts, 
         create_topic(node.address, _TOPIC, {"remote.storage.enable": "true"})
         progress(f"writing {line_count:,} lines")
         proxy.requests.clear()
-        facts = in_own_process(_load, node.address, line_count)
+        facts = in_own_process(load, node.address, _TOPIC, line_count)
         wait_for_sealing(node.folder / "data", node.admin_port)
     # With default settings, the last file would wait for minutes.
     with (
@@ -105,9 +105,10 @@ def _search(
         report.add(name, *values, at_most=_LIMITS.get(name))
 
 
-def _load(address: str, line_count: int) -> Facts:
+def load(address: str, topic: str, line_count: int) -> Facts:
+    """Write generated lines, and return their facts."""
     lines = Lines(line_count)
-    send(address, _TOPIC, lines)
+    send(address, topic, lines)
     return lines.facts
 
 

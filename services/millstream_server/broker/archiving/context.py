@@ -52,6 +52,12 @@ class ArchiverContext:
         # Held while temporary files exist, which limits their disk space.
         self.scratch = asyncio.Lock()
 
+    @property
+    def maintainer_id(self) -> int | None:
+        """The available broker with the lowest id, which does the work that has no leader."""
+        nodes = self.broker.cluster.image.nodes
+        return min((node_id for node_id, node in nodes.items() if node.may_lead), default=None)
+
     async def names_in(self, folder: str) -> list[str]:
         """Return the sorted keys below a folder, relative to it. Raises StoreError."""
         listing = self.archive.store.objects(folder)

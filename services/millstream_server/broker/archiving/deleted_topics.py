@@ -49,8 +49,7 @@ class DeletedTopics:
 
     def _own_tombstones(self) -> dict[bytes, DeletedTopic]:
         image = self._cluster.image
-        available = (node_id for node_id, node in image.nodes.items() if node.may_lead)
-        is_responsible = min(available, default=None) == self._context.broker.node_id
+        is_responsible = self._context.maintainer_id == self._context.broker.node_id
         return dict(sorted(image.archive.deleted_topics.items())) if is_responsible else {}
 
     async def _try_to_remove(self, topic_id: bytes, topic: DeletedTopic) -> None:

@@ -27,7 +27,7 @@ class Pins:
         self._cluster = cluster
         self._archive = archive
         self.loader = BackupLoader(archive.store)
-        self._loaded: dict[str, Point] = {}
+        self._loaded: dict[str, Point | None] = {}
         # The name of the last committed point that was seen to be the newest published one.
         self._published = ""
         self._copying: list[tuple[PartitionFolder, ArchivePointer | None]] = []
@@ -96,19 +96,21 @@ class Pins:
             if each.root == root_of(image)
         ]
 
-    async def point(self, commit: BackupCommit | None) -> Point | None:
+    async def point(self, commit: BackupCommit | None, *, reloads: bool = False) -> Point | None:
         """Return a committed point. Return None without a commit, or if both copies are lost."""
         if commit is None:
             return None
         store, root, ref = self._archive.store, root_of(self._cluster.image), ref_of(commit.point)
-        if ref.name not in self._loaded:
+        point = None if reloads else self._loaded.get(ref.name)
+        if point is None:
             with _unless_lost():
-                self._loaded = {ref.name: await read_point(store, root, ref)}
-        if ref.name not in self._loaded:
+                point = await read_point(store, root, ref)
+        if point is None:
             await self._archive.confirm()  # An unmounted share has lost nothing.
             with _unless_lost():
-                self._loaded = {ref.name: await read_published(store, root, ref.name)}
-        return self._loaded.get(ref.name)
+                point = await read_published(store, root, ref.name)
+        self._loaded = {ref.name: point}
+        return point
 
     async def _points(self) -> list[Point]:
         store, image = self._archive.store, self._cluster.image

@@ -59,7 +59,7 @@ class MonitoringServicer:
         plane: MetadataPlane,
         peers: Peers,
         alerts: Evaluation,
-        context: BrokerContext | None = None,
+        context: BrokerContext,
     ) -> None:
         self._alerts = alerts
         self._context = context
@@ -102,8 +102,6 @@ class MonitoringServicer:
 
     def _backup_facts(self, usage: Mapping[int, usage_pb.GetBrokerUsageResponse]) -> BackupFacts:
         reports = [response.backup for response in usage.values()]
-        if self._context is None:
-            return BackupFacts(self._plane.image, 0)
         return backup_facts(self._context)._replace(reports=reports)
 
     async def describe_broker_usage(

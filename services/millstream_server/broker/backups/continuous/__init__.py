@@ -1,0 +1,1 @@
+"""Backs the cluster up to its archive."""

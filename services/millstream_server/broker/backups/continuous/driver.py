@@ -1,0 +1,202 @@
+"""Decides when the continuous backup takes a point, finishes an erasure and collects garbage."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from millstream.v1.monitoring_service_pb2 import RestorableTopic
+from millstream_metadata.metadata_version import BACKUP_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, Erasure
+from millstream_server.backup.rounds.round import Cuts
+from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.presences import DeletionsSuspendedError
+from millstream_server.broker.archiving.rules.timers import Retry
+from millstream_server.broker.backups.continuous.collecting import Collector, purge
+from millstream_server.broker.backups.continuous.failures import reason_of
+from millstream_server.broker.backups.continuous.leaders import Leaders
+from millstream_server.broker.backups.continuous.next_point import NextPoint
+from millstream_server.broker.backups.continuous.published import Published, ensure_published
+from millstream_server.cluster.backup_calls import report_backup_erased
+from millstream_server.runtime.text.quantities import counted
+
+_log = structlog.get_logger()
+# The delay before the first retry, which then doubles up to 16 s.
+_RETRY_MS = 250
+
+
+class Driver:
+    """Runs on every broker with an archive, but acts only on the one that maintains the archive.
+    If two brokers act at once, the commit of one fails."""
+
+    def __init__(self, context: ArchiverContext, cuts: Cuts, leaders: Leaders) -> None:
+        self._context = context
+        self._cluster = context.broker.cluster
+        self._clock = context.clock
+        self._cuts = cuts
+        self._leaders = leaders
+        self._progress = context.broker.backups
+        self._progress.run_now = self.run_now
+        self._interval_ms = context.config.backup_interval_ms
+        # The callers that wait for the next round, each for the reason of its failure or "".
+        self._requests: list[asyncio.Future[str]] = []
+        self._is_requested = asyncio.Event()
+        # The newest commit, and when its successor is due by the monotonic clock.
+        self._seen: BackupCommit | None = None
+        self._due_ms = self._clock.monotonic_ms() + self._interval_ms
+        self._resign()
+
+    def _resign(self) -> None:
+        self._next: NextPoint | None = None
+        self._published: BackupCommit | None = None
+        self._rounds, self._erasing, self._collecting = Retry(), Retry(), Retry()
+        self._skipped = ""
+        self._progress.deleted_topics = ()
+
+    async def run_now(self) -> None:
+        """Return once a point that was cut after this call is published. Raises ServiceError."""
+        driver_id = self._context.maintainer_id
+        if driver_id is None or driver_id == self._context.broker.node_id:
+            await self.request_round()
+        else:
+            await self._leaders.request_round(driver_id)
+
+    async def request_round(self) -> None:
+        """Like ``run_now``, but fail unless this broker drives the rounds."""
+        self._requests.append(request := asyncio.get_running_loop().create_future())
+        self._is_requested.set()
+        if reason := await request:
+            raise ServiceError(Reason.UNAVAILABLE, f"the backup failed: {reason}")
+
+    async def run(self) -> None:
+        """Work until the task is cancelled. A long scan for garbage does not delay the rounds."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._collect(), name="backup-collects-garbage")
+                while True:
+                    await self._pause()
+                    await self._step()
+        finally:
+            self._respond(len(self._requests), "the broker is stopping")
+
+    async def _pause(self) -> None:
+        pause_ms = min(self._context.interval_ms, self._interval_ms or self._context.interval_ms)
+        timer = self._context.broker.call_later(pause_ms / 1000, self._is_requested.set)
+        await self._is_requested.wait()
+        self._is_requested.clear()
+        timer.cancel()
+
+    @property
+    def _is_possible(self) -> bool:
+        image = self._cluster.image
+        return bool(image.archive.archive_id) and image.metadata_version >= BACKUP_VERSION
+
+    @property
+    def _is_driving(self) -> bool:
+        is_chosen = self._context.maintainer_id == self._context.broker.node_id
+        return is_chosen and self._is_possible and self._cluster.in_session()
+
+    async def _step(self) -> None:
+        self._observe()
+        count, now_ms = len(self._requests), self._clock.monotonic_ms()
+        if not self._is_driving:
+            self._resign()
+            self._respond(count, "no broker is ready to drive it")
+        elif count or now_ms >= self._rounds.at_ms:
+            if count or self._is_round_due(now_ms):
+                await self._attempt(self._rounds, self._take_point)
+                self._respond(count, self._rounds.reason)
+            elif self._published != self._seen:
+                await self._attempt(self._rounds, self._publish)
+        if self._is_driving and now_ms >= self._erasing.at_ms:
+            await self._attempt(self._erasing, self._finish_erasures)
+        self._report()
+
+    def _observe(self) -> None:
+        wall_ms, commit = self._clock.wall_ms(), self._cluster.image.backups.commit
+        if self._interval_ms and self._is_possible and self._progress.expected_since_ms is None:
+            self._progress.expected_since_ms = wall_ms
+        if commit and commit != self._seen:
+            age_ms = max(0, wall_ms - commit.cut_ms)
+            self._due_ms = self._clock.monotonic_ms() + self._interval_ms - age_ms
+        self._seen = commit
+
+    def _is_round_due(self, now_ms: int) -> bool:
+        commit = self._seen
+        if commit and any(erasure.number > commit.erasure for erasure in self._open_erasures()):
+            return True
+        return bool(self._interval_ms) and now_ms >= self._due_ms
+
+    def _respond(self, count: int, reason: str) -> None:
+        for request in self._requests[:count]:
+            if not request.done():
+                request.set_result(reason)
+        del self._requests[:count]
+
+    async def _attempt(self, retry: Retry, work: Callable[[], Awaitable[object]]) -> None:
+        try:
+            await work()
+        except DeletionsSuspendedError:  # ``Presences`` reports a copy of the cluster.
+            retry.fail("", _RETRY_MS, self._clock.monotonic_ms())
+        except Exception as error:  # noqa: BLE001 - no failure may stop the backups for good
+            reason = reason_of(error)
+            if not retry.reason:
+                _log.warning("the continuous backup cannot be updated", reason=reason)
+            self._progress.failures += 1
+            retry.fail(reason, _RETRY_MS, self._clock.monotonic_ms())
+        else:
+            retry.clear()
+        self._report()
+
+    def _report(self) -> None:
+        self._progress.error = self._rounds.reason or self._erasing.reason or self._skipped
+        self._progress.cleanup_error = self._collecting.reason
+
+    async def _take_point(self) -> None:
+        previous = await self._publish()
+        if self._next is None or not self._next.follows(previous):
+            if previous.sequence and previous.point is None:
+                _log.warning("the continuous backup is lost, so all records are copied again")
+            self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
+        problems = (await self._next.take()).problems
+        self._next, self._skipped = None, ""
+        if problems:
+            (topic, number), problem = min(problems.items())
+            count = counted(len(problems), "partition")
+            self._skipped = f"the last round skipped {count}, such as {topic}:{number}: {problem}"
+        await self._publish()
+
+    async def _publish(self) -> Published:
+        published = await ensure_published(self._context)
+        self._published = published.image.backups.commit
+        self._progress.deleted_topics = [
+            RestorableTopic(
+                name=topic.name,
+                size_bytes=sum(backup.size_bytes for backup in topic.partitions),
+                expiry_ms=topic.deleted_ms + self._context.config.backup_retention_ms,
+            )
+            for topic in (published.point.topics if published.point else ())
+            if topic.deleted_ms is not None
+        ]
+        return published
+
+    def _open_erasures(self) -> list[Erasure]:
+        pending = self._cluster.image.backups.pending_erasures()
+        return [erasure for erasure in pending if not erasure.is_backup_clean]
+
+    async def _finish_erasures(self) -> None:
+        commit = self._cluster.image.backups.commit
+        applied = [e for e in self._open_erasures() if not commit or e.number <= commit.erasure]
+        if applied:
+            self._next = None  # The purge may delete the objects of its failed attempts.
+            await purge(self._context, sorted({key for e in applied for key in e.topic_ids}))
+            await report_backup_erased(self._cluster, applied[-1].number)
+
+    async def _collect(self) -> None:
+        collector = Collector(self._context)
+        while True:
+            await asyncio.sleep(self._context.interval_ms / 1000)
+            # A failing round reports the cause that would also fail the scan.
+            if self._is_driving and not self._rounds.reason and collector.is_due():
+                await self._attempt(self._collecting, collector.run)

@@ -1,0 +1,115 @@
+"""Takes and commits the successor of one point."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import asdict, replace
+
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, StoredObject
+from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsRequest
+from millstream_server.backup.format.point import PartitionBackup
+from millstream_server.backup.points import write_point
+from millstream_server.backup.rounds.cut import Cut
+from millstream_server.backup.rounds.round import CopyTask, Cuts, Round, RoundResult
+from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.backups.continuous.leaders import Leaders, Results
+from millstream_server.broker.backups.continuous.published import Published, ensure_published
+from millstream_server.cluster.backup_calls import commit_backup
+from millstream_server.storage.model.log_key import LogKey
+
+
+class NextPoint:
+    """A retry continues from the manifests of the failed attempts.
+
+    Until the commit, only the leader that wrote a manifest pins its objects in the archive. After
+    an election, a tiered partition is therefore copied again.
+    """
+
+    def __init__(
+        self, context: ArchiverContext, cuts: Cuts, leaders: Leaders, previous: Published
+    ) -> None:
+        self._context = context
+        self._cluster = context.broker.cluster
+        self._leaders = leaders
+        self._previous = previous
+        self._round = Round(
+            cuts,
+            self._copy,
+            previous.point,
+            sequence=previous.sequence + 1,
+            retention_ms=context.config.backup_retention_ms,
+        )
+        self._committed = _partitions(previous)
+        # The leader epoch at the start of each partition's last successful copy.
+        self._epochs: dict[LogKey, int | None] = {}
+
+    def follows(self, published: Published) -> bool:
+        """Return True if this is the successor of a point."""
+        previous = self._previous
+        return (previous.root, previous.sequence) == (published.root, published.sequence) and (
+            previous.point is None
+        ) == (published.point is None)
+
+    async def take(self) -> RoundResult:
+        """Run the round, and commit its point. Raises StoreError and ServiceError."""
+        context, previous = self._context, self._previous
+        result = await self._round.run()
+        point, backups = result.point, _partitions(previous._replace(point=result.point))
+        ref = await write_point(context.archive.store, previous.root, point, context.random)
+        image = (await ensure_published(context)).image
+        for key, (topic, _) in result.cut.partitions().items():
+            is_copied = (topic, key.partition) not in result.problems
+            is_new = is_copied and backups[key] != self._committed.get(key)
+            if is_new and self._is_unpinned(image, key):
+                raise ServiceError(
+                    Reason.UNAVAILABLE, f"{topic} was deleted or moved during the backup"
+                )
+        complete_ms = (previous.image.backups.commit or BackupCommit()).complete_ms
+        commit = BackupCommit(
+            archive_id=previous.image.archive.archive_id,
+            sequence=point.sequence,
+            previous_sequence=previous.sequence,
+            cut_ms=point.cut_ms,
+            point=StoredObject(**asdict(ref)),
+            erasure=min([result.cut.erasure, *(backup.erasure for backup in backups.values())]),
+            size_bytes=sum(backup.size_bytes for backup in backups.values()),
+            stale_partition_count=len(result.problems),
+            complete_ms=(complete_ms if previous.point else 0) if result.problems else point.cut_ms,
+        )
+        await commit_backup(self._cluster, commit)
+        return result
+
+    async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> Results:
+        image = self._cluster.image
+        common = CopyPartitionsRequest(
+            archive_id=self._previous.image.archive.archive_id,
+            cut_id=cut.cut_id,
+            cut_ms=cut.cut_ms,
+            sequence=self._previous.sequence + 1,
+            retention_ms=self._context.config.backup_retention_ms,
+        )
+        tasks = [
+            replace(task, previous=self._committed.get(task.key))
+            if self._is_unpinned(image, task.key)
+            else task
+            for task in tasks
+        ]
+        results = await self._leaders.copy(common, tasks)
+        for task in tasks:
+            if task.leader_id is not None and not isinstance(results[task.key], str):
+                state = image.partition(*task.key)
+                is_led = state and state.leader_id == task.leader_id
+                self._epochs[task.key] = state.leader_epoch if state and is_led else None
+        return results
+
+    def _is_unpinned(self, image: Image, key: LogKey) -> bool:
+        if (state := image.partition(*key)) is None:
+            was_tiered = self._previous.image.archive.pointer(*key) is not None
+            return was_tiered or key.topic_id in image.archive.deleted_topics
+        return bool(image.archive.pointer(*key)) and state.leader_epoch != self._epochs.get(key)
+
+
+def _partitions(published: Published) -> dict[LogKey, PartitionBackup]:
+    found = published.point.partitions(published.root) if published.point else ()
+    return {LogKey(folder.topic_id, folder.partition): backup for folder, backup in found}
