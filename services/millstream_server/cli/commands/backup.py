@@ -33,7 +33,7 @@ def create(
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs
     """
-    url = url and _checked(url)
+    url = url and checked_url(url)
     from millstream_server.cli.admin.backups import back_up
 
     output, result = invocation.output, back_up(invocation, url)
@@ -79,7 +79,7 @@ def verify(
     The command reads the whole backup, and needs no cluster. The exit code is 1 if an object is
     missing or corrupt.
     """
-    url = _checked(url)
+    url = checked_url(url)
     from millstream_server.cli.admin.backups import verify_backup
 
     output = invocation.output
@@ -118,7 +118,7 @@ def verify(
     )
 
 
-def _checked(url: str) -> str:
+def checked_url(url: str) -> str:
     """Return a valid URL. A path needs a slash, so that a mistyped subcommand is not a folder."""
     require_server()
     from millstream_server.archive.store.location import parse_url
