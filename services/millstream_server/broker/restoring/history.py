@@ -10,12 +10,11 @@ from typing import NamedTuple
 
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.manifest import Entry
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.broker.replicas.archive_access import LostObjectError
 from millstream_server.broker.replicas.archived.listing import Listing
-from millstream_server.broker.replicas.archived.watched_store import LOST
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer

@@ -56,7 +56,7 @@ def download(target, original):
 
 
 def values(log):
-    return [row.value for row in committed_rows(log)]
+    return [value for _, _, value in committed_rows(log)]
 
 
 def test_a_crash_during_seeding_leaves_the_whole_log_or_none(original):
