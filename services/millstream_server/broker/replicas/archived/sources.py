@@ -13,13 +13,13 @@ from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.loader import ManifestLoader, between
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.manifest import Gap, Manifest, decode_manifest
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
-from millstream_server.broker.replicas.archived.watched_store import WatchedStore
+from millstream_server.broker.replicas.archived.watched_store import LOST, WatchedStore
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import ErasedOffsets, erased_in
 from millstream_server.storage.model.aborted import AbortedTransaction
