@@ -82,6 +82,8 @@ CASES = {
     "AbortTransaction": (TRANSACTION, [("WRITE", T)]),
     "ListHangingTransactions": ({"topics": ["a"]}, [("DESCRIBE", A)]),
     "AbortHangingTransaction": ({"topic": "a"}, [*ALTER_CLUSTER, ("DESCRIBE", A)]),
+    "RestoreTopic": ({"new_name": "a"}, [*ALTER_CLUSTER, ("CREATE", A)]),
+    "DescribeRestores": ({}, SEE_CLUSTER),
     "DescribeHealth": ({}, SEE_CLUSTER),
     "DescribeTopicUsage": ({"topics": ["a"]}, [("DESCRIBE", A)]),
     "DescribeBackups": ({}, SEE_CLUSTER),
