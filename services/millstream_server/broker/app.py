@@ -24,6 +24,10 @@ from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.admin.restores import RESTORE_SERVICE, RestoreServicer
 from millstream_server.broker.admin.resuming import Resuming
+from millstream_server.broker.backups.continuous.servicer import (
+    CONTINUOUS_BACKUP_SERVICE,
+    ContinuousBackupServicer,
+)
 from millstream_server.broker.backups.cuts.servicer import BackupServicer
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
@@ -284,6 +288,7 @@ class BrokerApp:
         coordinators = TransactionCoordinators(cluster, self._dial)
         self._joins = Joins(context, coordinators)
         self._backups = BackupServicer(self.replicas, self._peers, coordinators, self._random)
+        self._continuous = ContinuousBackupServicer(context.node_id, self._backups, self._peers)
         self.appender = Appender(self.replicas, self._joins)
         self._followed = FollowedPartitions(
             context,
@@ -391,6 +396,7 @@ class BrokerApp:
         self._archive_loops["broker-commits-uploads"] = context.commits.run
         self._archive_loops["broker-watches-for-copies"] = context.presences.run
         self._archive_loops["broker-removes-archived-topics"] = DeletedTopics(context).run
+        self._archive_loops["broker-backs-up"] = self._continuous.attach(context).run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)
@@ -455,6 +461,7 @@ class BrokerApp:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
         self._backups.register(table)
+        table.add(CONTINUOUS_BACKUP_SERVICE, self._continuous)
         self._erasing.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
