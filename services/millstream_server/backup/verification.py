@@ -10,8 +10,8 @@ from millstream.record import CorruptBatchError
 from millstream_server.archive.loader import decoding
 from millstream_server.archive.manifests.format import CorruptManifestError, ObjectRef, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.copying.objects import LOST, offsets_of
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.backup.copying.objects import offsets_of
 from millstream_server.backup.format.chunks import verify_batches
 from millstream_server.backup.format.manifest import Chunk, Entry
 from millstream_server.backup.format.point import PartitionBackup, Point

@@ -31,6 +31,10 @@ class Cause(Enum):
     FAILED = "check the storage service"
 
 
+#: The causes that no retry will change.
+LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
+
+
 class StoreError(Exception):
     """A request failed. A failed write or deletion may still take effect, but never in part."""
 

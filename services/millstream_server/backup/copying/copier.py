@@ -9,10 +9,9 @@ from msgspec.structs import asdict, replace
 
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef, encode
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import Draft
 from millstream_server.backup.copying.objects import (
-    LOST,
     LostEntriesError,
     PartitionObjects,
     offsets_of,

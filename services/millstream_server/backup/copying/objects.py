@@ -19,7 +19,7 @@ from millstream_server.archive.manifests.format import (
     total_of,
 )
 from millstream_server.archive.manifests.names import ABORTED, PAGE, PartitionFolder, Stem
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.pieces import Piece, piece_of, settled
 from millstream_server.backup.format.manifest import Chunk, Entry, EntryPage
 from millstream_server.backup.format.names import CHUNK, new_stem
@@ -27,9 +27,6 @@ from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
-
-#: The causes that no retry will change.
-LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
 
 
 class LostEntriesError(StoreError):

@@ -5,9 +5,8 @@ from contextlib import suppress
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import Draft
-from millstream_server.backup.copying.objects import LOST
 from millstream_server.backup.copying.pieces import Piece
 from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
 from millstream_server.backup.copying.sharing import share
