@@ -69,8 +69,9 @@ class BackupLoader:
         end = manifest.end_offset if end_offset is None else end_offset
         for span in filter(where, between(manifest.spans, start_offset, end)):
             entries = await self.page(folder, span) if isinstance(span, PageRef) else [span]
-            for entry in filter(where, between(entries, start_offset, end)):
-                yield entry
+            for entry in between(entries, start_offset, end):
+                if where is None or where(entry):
+                    yield entry
 
     async def entry_at(
         self, folder: PartitionFolder, manifest: Manifest, offset: int

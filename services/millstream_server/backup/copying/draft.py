@@ -26,8 +26,9 @@ class Draft:
         """Yield the entries that overlap some offsets. The caller may replace them meanwhile."""
         for span in filter(where, between(self.spans, offsets.start, offsets.stop)):
             entries = await self.objects.page(span) if isinstance(span, PageRef) else [span]
-            for entry in filter(where, between(entries, offsets.start, offsets.stop)):
-                yield entry
+            for entry in between(entries, offsets.start, offsets.stop):
+                if where is None or where(entry):
+                    yield entry
 
     async def entry_at(self, offset: int) -> Entry | None:
         """Return the entry that covers an offset."""

@@ -11,7 +11,7 @@ from millstream_server.backup.format.chunks import batches_in
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.compacted_batches import is_joined, rows_of
-from millstream_server.storage.batches.erased_batches import _divided, without_erased
+from millstream_server.storage.batches.erased_batches import divided, without_erased
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.settled_batches import as_ordinary, emptied
 from millstream_server.storage.batches.trimmed_batches import header_for
@@ -90,7 +90,7 @@ def _within(frames: bytes, offsets: range) -> Iterator[_Batch]:
             rows = rows_of(batch, header, lambda _, __, offset: offset in offsets)
         except ValueError:  # As in a trim, a batch that no consumer can decode loses its payload.
             rows = []
-        yield from _parsed(_divided(header_for(header, start, end), rows))
+        yield from _parsed(divided(header_for(header, start, end), rows))
 
 
 def _parsed(batches: Iterable[bytes]) -> list[_Batch]:
