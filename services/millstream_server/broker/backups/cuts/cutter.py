@@ -78,7 +78,7 @@ class Cutter:
             stub = self._peers.capture_stub(image, node.node_id)
             await forward(stub.RenewCaptures, request, None, _CALL_TIMEOUT_S)
 
-        await ask_each((node for node in image.nodes.values() if node.is_broker), ask)
+        await ask_each((node for node in image.nodes.values() if "broker" in node.roles), ask)
 
     async def _capture_consistently(self, cut_id: bytes) -> tuple[Image, _Captured]:
         async with self._coordinators.holding_commits(cut_id, _HOLD_MS) as held:
