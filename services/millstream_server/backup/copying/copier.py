@@ -182,7 +182,7 @@ class _Copy:
             recopies = plan.needs_recopy(self._previous, state)
         if not recopies:
             try:
-                await update.fill(start_offset, is_compacted=self._recopied_ms is not None)
+                await update.fill(start_offset, is_compacted=state.is_compacted)
             except CompactedError:
                 recopies = True
         if recopies:

@@ -74,8 +74,8 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
     def needs_recopy(self, backup: PartitionBackup, state: LogState) -> bool:
         """Return True if the backup has too many records that compaction has removed from the log,
         or has kept some for too long."""
-        if not state.is_compacted:
-            return False
+        if not state.is_compacted:  # An erasure would miss the records that only the backup has.
+            return backup.recopied_ms is not None
         if backup.recopied_ms is None:
             return True
         excess_bytes = backup.live_bytes - state.size_bytes

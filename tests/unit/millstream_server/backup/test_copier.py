@@ -148,6 +148,16 @@ async def test_backup_of_a_compacted_log_stays_bounded_and_finally_drops_old_val
     assert list(await world.restored()) == [99]
 
 
+async def test_old_values_leave_the_backup_when_compaction_is_switched_off(world):
+    world.log.is_compacted = True
+    world.append(2, keys=[b"key", b"key"])
+    await world.copy()
+    compact(world.log, {1})
+    world.log.is_compacted = False
+    await world.copy()
+    assert list(await world.restored()) == [1]
+
+
 async def test_erasure_reaches_sealed_and_aborted_records_of_a_deleted_topic(world):
     for _ in range(2):
         world.append(2)
