@@ -46,7 +46,7 @@ class Restorer:
         self._context = replicas.context
         self._offload = partial(run_job, thread)
         self._on_seeded = on_seeded
-        self._errors = self._context.backups.restore_errors
+        self._errors: dict[LogKey, str] = {}
         self._unseeded: dict[LogKey, LogConfig] = {}
         self._remaining_bytes: dict[LogKey, int] = {}
         self._tasks: dict[LogKey, asyncio.Task[None]] = {}
