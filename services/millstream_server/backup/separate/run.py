@@ -84,12 +84,7 @@ class SeparateBackup:
 
     async def _yield_to(self, later: Point) -> Outcome:
         await self._collect(None)
-        problems = {
-            (folder.topic, folder.partition): "a concurrent backup could not copy it"
-            for folder, backup in later.partitions(self._root)
-            if backup.stale_since_ms is not None
-        }
-        return Outcome(later, problems)
+        return Outcome(later, {})
 
     async def _collect(self, kept: Point | None) -> Point | None:
         """Delete what neither the newest point nor ``kept`` needs, and return the newest point.

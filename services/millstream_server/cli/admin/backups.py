@@ -13,6 +13,7 @@ from millstream import MillstreamError
 from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream.v1 import backup_service_pb2 as pb
+from millstream_metadata.image_codec import decode_image
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
@@ -33,6 +34,7 @@ from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
+from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.sealing.stored_segments import local_rewriter
 
 _MIB = 1024 * 1024
@@ -116,7 +118,7 @@ async def _copy(
         begun.root,
         point.cut_ms,
         _size_bytes(point),
-        len(problems),
+        len(stale_partitions(point)),
         store.counters.uploaded_bytes,
         [f"{topic}:{number}: {text}" for (topic, number), text in sorted(problems.items())],
     )
@@ -145,6 +147,22 @@ async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Ver
     with output.progress("Verifying", _size_bytes(found.point) // _MIB, "MiB") as bar:
         loader = BackupLoader(store)
         return await verify(loader, *found, asyncio.to_thread, lambda done: bar.set(done // _MIB))
+
+
+def stale_partitions(point: Point) -> list[str]:
+    """Describe the partitions that were unavailable when a point was taken."""
+    found = []
+    for topic in (topic for topic in point.topics if topic.deleted_ms is None):
+        (state,) = decode_image(topic.settings).topics.values()
+        since_ms = {backup.partition: backup.stale_since_ms for backup in topic.partitions}
+        for number in range(len(state.partitions)):
+            if number not in since_ms:
+                found.append(f"{topic.name}:{number} has never been copied")
+            elif time_ms := since_ms[number]:
+                found.append(
+                    f"{topic.name}:{number} was last copied at {format_timestamp(time_ms)}"
+                )
+    return found
 
 
 def _size_bytes(point: Point) -> int:

@@ -80,10 +80,11 @@ def verify(
     missing or corrupt.
     """
     url = checked_url(url)
-    from millstream_server.cli.admin.backups import verify_backup
+    from millstream_server.cli.admin.backups import stale_partitions, verify_backup
 
     output = invocation.output
     (root, point), result = verify_backup(output, url, backup)
+    stale = stale_partitions(point)
     problems = [
         f"{problem.topic}:{problem.partition}, offsets {problem.offsets.start} to "
         f"{max(problem.offsets.start, problem.offsets.stop - 1)}: {problem.message}"
@@ -97,14 +98,10 @@ def verify(
             "partitionCount": result.partition_count,
             "objectCount": result.object_count,
             "sizeBytes": result.size_bytes,
+            "stalePartitionCount": len(stale),
             "problems": problems,
         }
     )
-    stale = [
-        f"{folder.topic}:{folder.partition} was last copied at {format_timestamp(since_ms)}"
-        for folder, partition in point.partitions(root)
-        if (since_ms := partition.stale_since_ms)
-    ]
     _warn(invocation, problems + stale)
     if problems:
         raise CommandError(

@@ -1,4 +1,4 @@
-"""A former owner of a shard, whose image does not show the new lease yet, gives no final answer."""
+"""A coordinator gives no final answer after it has lost its shard, or while a backup holds it."""
 
 import asyncio
 from collections import Counter
@@ -30,11 +30,13 @@ class Owner:
 
     def __init__(self, cluster, shard_epoch):
         lease = replace(cluster.metadata.image.shards[0], shard_epoch=shard_epoch)
+        self.markers_written = asyncio.Event()
+        self.markers_written.set()
         self.runtime = TransactionRuntime(
             lease,
             1,
             cluster.logs.shard(0),
-            SimpleNamespace(deliver=lambda *_: asyncio.sleep(0)),
+            SimpleNamespace(deliver=lambda *_: self.markers_written.wait()),
             Counter(),
             config=QUICK.shards,
             clock=SystemClock(),
@@ -46,7 +48,7 @@ class Owner:
             image=SimpleNamespace(shard_of_group=lambda _: 0, transaction_shards=(lease,)),
             execute=lambda *_, **__: asyncio.sleep(0, allocated),
         )
-        shards = SimpleNamespace(shard=lambda *_: self.runtime)
+        shards = SimpleNamespace(shard=lambda *_: self.runtime, serving=lambda: [self.runtime])
         self._answer = TransactionCalls(1, CONFIG, plane, shards).answer
 
     async def init(self):
@@ -55,11 +57,18 @@ class Owner:
 
     async def join(self, producer):
         request = pb.JoinTransactionRequest(transactional_id="t", producer=producer, group_id="g")
-        await self._answer("Join", request)
+        return (await self._answer("Join", request)).number
 
     async def commit_as_kafka_client(self, producer):
         request = {"transactional_id": "t", "producer": producer, "commit": True}
         await self._answer("End", pb.EndRequest(request=request, keep_epoch=True))
+
+    async def hold(self, timeout_ms=60_000):
+        request = pb.HoldCommitsRequest(hold_id=b"h", shard_epochs={0: 1}, timeout_ms=timeout_ms)
+        return await self._answer("HoldCommits", request)
+
+    async def release(self):
+        await self._answer("ReleaseCommits", pb.ReleaseCommitsRequest(hold_id=b"h", shards=[0]))
 
 
 @asynccontextmanager
@@ -102,3 +111,31 @@ async def test_a_former_owner_does_not_take_a_later_commit_for_a_retry():
             await current.join(producer)
             reason = await reason_of(former.commit_as_kafka_client(producer))
             assert reason.retry != RETRY_ADVICE_NEVER
+
+
+async def test_a_hold_delays_a_commit_and_the_requests_that_follow_it():
+    async with owner_in(CoordinatorCluster(), 1) as owner:
+        await owner.hold()
+        await owner.join(producer := await owner.init())
+        requests = asyncio.gather(owner.commit_as_kafka_client(producer), owner.join(producer))
+        await asyncio.sleep(0.01)
+        assert not (await owner.hold()).offsets_ms
+        await owner.release()
+        assert await requests == [None, 2]
+        assert (await owner.hold()).offsets_ms
+
+
+async def test_a_hold_expires_and_its_release_then_fails():
+    async with owner_in(CoordinatorCluster(), 1) as owner:
+        await owner.join(producer := await owner.init())
+        await owner.hold(timeout_ms=10)
+        await owner.commit_as_kafka_client(producer)
+        assert await reason_of(owner.release()) is Reason.UNAVAILABLE
+
+
+async def test_a_hold_needs_the_markers_of_a_decision_that_is_not_stored_yet():
+    async with owner_in(CoordinatorCluster(), 1) as owner:
+        await owner.join(producer := await owner.init())
+        owner.markers_written.clear()
+        commit, hold = owner.commit_as_kafka_client(producer), reason_of(owner.hold(timeout_ms=10))
+        assert await asyncio.gather(commit, hold) == [None, Reason.UNAVAILABLE]

@@ -1,0 +1,43 @@
+"""A shard knows an upper bound for each partition's last commit, also after compaction."""
+
+from itertools import combinations, pairwise
+
+from millstream_server.coordinator.transactions.commit_times import CommitTimes
+from millstream_server.coordinator.transactions.records import Phase, Producer, Transaction
+
+A, B, C = ((b"topic", number) for number in range(3))
+STEPS = [
+    (Phase.EMPTY, 0, []),
+    (Phase.ONGOING, 1, [A]),
+    (Phase.PREPARE_COMMIT, 1, [A]),
+    (Phase.COMPLETE_COMMIT, 1, []),
+    (Phase.PREPARE_ABORT, 2, [B]),
+    (Phase.ONGOING, 3, [C]),
+    (Phase.PREPARE_COMMIT, 3, [C]),
+    (Phase.ONGOING, 4, [A]),
+]
+HISTORY = [
+    Transaction(Producer(1, 0), 1, phase, number, frozenset(partitions), updated_ms=time_ms)
+    for time_ms, (phase, number, partitions) in enumerate(STEPS)
+]
+LAST_COMMITS_MS = {A: 2, C: 6}
+
+
+def replayed(history):
+    times = CommitTimes()
+    for before, after in pairwise([None, *history]):
+        times.note(before, after)
+    return times
+
+
+def test_a_complete_history_gives_the_exact_times_of_commits():
+    times = replayed(HISTORY)
+    assert (times.by_partition, times.unknown_ms) == (LAST_COMMITS_MS, 0)
+
+
+def test_no_compaction_hides_a_commit():
+    for count in range(len(HISTORY)):
+        for kept in combinations(HISTORY[:-1], count):
+            times = replayed([*kept, HISTORY[-1]])
+            for partition, time_ms in LAST_COMMITS_MS.items():
+                assert max(times.unknown_ms, times.by_partition.get(partition, 0)) >= time_ms
