@@ -6,6 +6,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as alert_pb_grpc
 from millstream_protocol.v1 import broker_erasure_service_pb2_grpc as erasure_pb_grpc
 from millstream_protocol.v1 import capture_service_pb2_grpc as capture_pb_grpc
+from millstream_protocol.v1 import continuous_backup_service_pb2_grpc as continuous_pb_grpc
 from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
@@ -63,6 +64,13 @@ class Peers:
         """Stub of a broker that takes part in an erasure. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return erasure_pb_grpc.BrokerErasureServiceStub(channel)
+
+    def continuous_backup_stub(
+        self, image: Image, node_id: int
+    ) -> "continuous_pb_grpc.ContinuousBackupServiceAsyncStub":
+        """Stub of a broker that takes part in a backup round. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return continuous_pb_grpc.ContinuousBackupServiceStub(channel)
 
     def disconnect(self, node_id: int) -> None:
         """Close the connection to a broker. The next call opens a new connection."""
