@@ -13,6 +13,7 @@ from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVIC
 from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
 from millstream_server.broker.admin.restores import RESTORE_SERVICE
+from millstream_server.broker.backups.continuous.servicer import CONTINUOUS_BACKUP_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
@@ -57,6 +58,7 @@ INTERNAL_SERVICES = (
     REPLICATION_SERVICE,
     TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
+    CONTINUOUS_BACKUP_SERVICE,
     DISK_SERVICE,
     BROKER_ERASURE_SERVICE,
     ALERT_EVALUATOR_SERVICE,
