@@ -14,6 +14,7 @@ from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
 from millstream_server.broker.admin.restores import RESTORE_SERVICE
 from millstream_server.broker.backups.continuous.servicer import CONTINUOUS_BACKUP_SERVICE
+from millstream_server.broker.backups.cuts.servicer import BACKUP_SERVICE, CAPTURE_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
@@ -37,6 +38,7 @@ from millstream_server.security.serving.servicer import SECURITY_SERVICE
 
 PUBLIC_SERVICES = (
     ALERT_SERVICE,
+    BACKUP_SERVICE,
     BROKER_SERVICE,
     ERASURE_SERVICE,
     GROUP_SERVICE,
@@ -50,6 +52,7 @@ PUBLIC_SERVICES = (
     TRANSACTION_SERVICE,
 )
 INTERNAL_SERVICES = (
+    CAPTURE_SERVICE,
     CONTROLLER_SERVICE,
     MARKER_SERVICE,
     PARTITION_SEARCH_SERVICE,

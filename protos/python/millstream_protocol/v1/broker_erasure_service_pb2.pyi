@@ -64,6 +64,7 @@ class FindMatchesResponse(_message.Message):
 
     RECORDS_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
+    UNSCANNED_LISTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """All of them."""
@@ -72,15 +73,20 @@ class FindMatchesResponse(_message.Message):
     def samples(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """A few of them."""
 
+    @_builtins.property
+    def unscanned_lists(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """URLs of the lists of set-aside objects in the archive that cannot be scanned."""
+
     def __init__(
         self,
         *,
         records: _erasure_service_pb2.ErasedRecords | None = ...,
         samples: _abc.Iterable[_search_service_pb2.SearchHit] | None = ...,
+        unscanned_lists: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["records", b"records", "samples", b"samples"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["records", b"records", "samples", b"samples", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -60,6 +60,8 @@ async def find_matches(
         replica = replicas.find(*key)
         await collect(finder.in_log(replica, wanted))
         start_offset = replica.log.start_offset
+        if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:
+            response.unscanned_lists.extend(await set_aside_lists(key))
     await collect(finder.in_backup(key, topic, wanted, start_offset))
     response.records.CopyFrom(
         await run_job(replicas.context.reads, lambda: encode_records({key: ErasedOffsets(runs)}))

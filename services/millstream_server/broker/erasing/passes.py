@@ -61,12 +61,9 @@ class Passes:
                     problems[erasure.number] = "an internal error occurred; see the broker's log"
                     _log.exception("an erasure failed, and is retried", erasure=erasure.number)
             self.problems = problems
-            if not problems:
-                self._broker.backups.erasure_errors.clear()
             delay_s = min(2 * delay_s, _RETRY_S_MAX) if problems else _POLL_S
             await asyncio.sleep(delay_s)
         self._passes, self.problems = {}, {}
-        self._broker.backups.erasure_errors.clear()
 
     def _is_due(self, erasure: metadata_pb.Erasure) -> bool:
         """Later passes wait for the backup, which keeps replaced archive objects alive."""
@@ -90,9 +87,7 @@ class Passes:
             for topic, key in remaining:
                 try:
                     await self._wipe(topic, key, partitions.get(key, ErasedOffsets()), current)
-                    broker.backups.erasure_errors.pop(key, None)
                 except ServiceError as error:
-                    broker.backups.erasure_errors[key] = error.message
                     problems.append(f"{topic.name}-{key.partition}: {error.message}")
             if problems:
                 raise _waiting(problems[0])

@@ -97,6 +97,10 @@ class Plan:
             self.records.MergeFrom(found.records)
             summary.record_counts[target.name] += record_count(found.records)
             summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
+            summary.warnings.extend(
+                f"the set-aside objects that {url} lists cannot be scanned; delete them yourself"
+                for url in found.unscanned_lists
+            )
             self.progress.partitions_done += 1
 
     async def _scan_partition(
@@ -125,6 +129,11 @@ class Plan:
 
     async def _find_other_copies(self) -> None:
         summary = self.summary
+        if self._context.image.backups.destinations:
+            summary.warnings.append(
+                "separate backups are not scanned; if matching records were already trimmed, "
+                "expired or deleted here, back up to a new URL and delete the old backup"
+            )
         for node_id, broker in (await self._context.describe_brokers(self.topic_ids)).items():
             if broker is None:
                 summary.warnings.append(
