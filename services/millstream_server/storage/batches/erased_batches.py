@@ -85,6 +85,3 @@ def _build(payload: bytes, header: BatchHeader, rows: Sequence[Row]) -> bytes:
     newest_ms = min(header.max_timestamp_ms, max(row.timestamp_ms for row in rows))
     header = header._replace(record_count=len(rows), max_timestamp_ms=newest_ms)
     return stored_batch(compressed(payload, header), header)
-
-
-_divided = divided
