@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info
 
+from millstream_metadata.backups import check_imported
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
@@ -175,6 +176,7 @@ class Node:
                 raise NodeStartError(str(error)) from None
         if self._config.restore_from:
             await self._wait_for_import(self._view)
+            self._server.table.precondition = None
         if self._metadata is not None:
             await self._wait_until_voting(self._metadata, self._view)
         await self._server.set_serving(*self._services)
@@ -398,13 +400,11 @@ class Node:
             store_voters=self._voters_file.store,
         )
         server.table.gate = self._guard = Guard(
-            self._security_config,
-            self._view,
-            self._clock,
-            self._metrics,
-            self._jwts,
-            restores=bool(config.restore_from),
+            self._security_config, self._view, self._clock, self._metrics, self._jwts
         )
+        if config.restore_from:
+            view = self._view
+            server.table.precondition = lambda: check_imported(view.image, restores=True)
         server.table.throttle = CallQuotas(self._guard.accounts)
         server.on_closed = self._guard.accounts.disconnected
         if identity.listeners and registration is not None:

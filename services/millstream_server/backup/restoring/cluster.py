@@ -15,6 +15,7 @@ from millstream_server.backup.restoring.topics import (
     creation_of,
     exported_image,
     extended_retention,
+    missed_partitions,
     retention_changes,
 )
 
@@ -75,9 +76,9 @@ class ClusterImport:
                 f"retention.ms of {', '.join(names)} is extended by the backup's age; "
                 "`millstream topic alter-config` changes it"
             )
-        for backup in self._backups.values():
-            if stale := sum(item.stale_since_ms is not None for item in backup.partitions):
-                yield f"the last backup missed {stale} of the partitions of {backup.name}"
+        for topic in topics:
+            if topic.name != TRANSACTIONS_TOPIC:
+                yield from missed_partitions(topic, self._backups.get(topic.topic_id))
         if names := sorted(self.original.catalog.destinations):
             yield (
                 f"backups omit the URLs of alert destinations; enter {', '.join(names)} again with "

@@ -13,6 +13,7 @@ from millstream_server.backup.restoring.topics import (
     Restore,
     creation_of,
     exported_image,
+    missed_partitions,
     retention_changes,
 )
 from millstream_server.runtime.text.time_formats import format_timestamp
@@ -46,9 +47,9 @@ def find_topic(point: Point, name_or_id: str) -> TopicBackup:
 
 def plan_creation(
     image: Image, restore: Restore, backup: TopicBackup
-) -> tuple[CreateRestoredTopic, dict[str, str]]:
-    """Return the request that creates the topic, and the settings that differ from the
-    original's. Raises ServiceError."""
+) -> tuple[CreateRestoredTopic, list[str]]:
+    """Return the request that creates the topic, and the ways in which it differs from the
+    original. Raises ServiceError."""
     original = exported_image(restore.point.metadata)
     (topic,) = exported_image(backup.settings).topics.values()
     if topic.internal:
@@ -74,7 +75,14 @@ def plan_creation(
         for erasure in original.backups.erasures.values()
         if erasure.number <= applied
     )
-    return creation, changes
+    warnings = list(missed_partitions(topic, backup))
+    if changes:
+        settings = " and ".join(f"{name}={value}" for name, value in changes.items())
+        warnings.append(
+            f"the topic gets {settings}, so that its records do not expire at once; "
+            "`millstream topic alter-config` changes that"
+        )
+    return creation, warnings
 
 
 async def gaps_of(loader: BackupLoader, root: str, backup: TopicBackup) -> AsyncIterator[str]:

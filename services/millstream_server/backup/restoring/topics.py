@@ -1,6 +1,6 @@
 """Decides how a topic of a backup is recreated."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import asdict
@@ -13,6 +13,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
 from millstream_server.backup.format.point import Point, TopicBackup
+from millstream_server.runtime.text.quantities import counted
 
 # The original may have held elections after the cut. Kafka clients ignore metadata with a lower
 # epoch than they have seen, and detect truncation only after a higher one.
@@ -54,6 +55,16 @@ def retention_changes(
         return {}
     extended_ms = extended_retention(limit_ms, age_ms)
     return {} if extended_ms == limit_ms else {"retention.ms": str(extended_ms)}
+
+
+def missed_partitions(topic: TopicState, backup: TopicBackup | None) -> Iterator[str]:
+    """Yield a warning if the last cut did not include all partitions of a topic."""
+    current = sum(item.stale_since_ms is None for item in backup.partitions) if backup else 0
+    if missed := len(topic.partitions) - current:
+        yield (
+            f"the last backup missed {counted(missed, 'partition')} of {topic.name}, "
+            "so some or all records there are missing"
+        )
 
 
 def creation_of(

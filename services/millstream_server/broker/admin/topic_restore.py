@@ -65,15 +65,9 @@ async def _restore(
     cluster = context.cluster
     restore = Restore(store.url, found.root, found.point, context.clock.wall_ms())
     backup = single_topic.find_topic(found.point, request.topic)
-    creation, changes = single_topic.plan_creation(cluster.image, restore, backup)
+    creation, warnings = single_topic.plan_creation(cluster.image, restore, backup)
     creation.name, creation.attachment.topic_id = request.new_name, request.new_topic_id
-    warnings = [gap async for gap in single_topic.gaps_of(BackupLoader(store), found.root, backup)]
-    if changes:
-        settings = " and ".join(f"{name}={value}" for name, value in changes.items())
-        warnings.append(
-            f"{creation.name} gets {settings}, so that its records do not expire at once; "
-            "`millstream topic alter-config` changes that"
-        )
+    warnings += [gap async for gap in single_topic.gaps_of(BackupLoader(store), found.root, backup)]
     if request.validate_only:
         check_restorable(cluster.image, creation)
     else:

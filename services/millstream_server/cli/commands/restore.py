@@ -7,10 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream_server.cli.commands.backup import checked_url
 from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cli.invocation.server_extra import require_server
 from millstream_server.runtime.text.quantities import format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -81,8 +81,7 @@ def restore(
         raise UsageError("pass either --from URL --data FOLDER, or --topic NAME")
     if not url and (data or backup):
         raise UsageError("pass the URL of the backup with --from")
-    if url and "://" not in url:
-        url = Path(url).absolute().as_uri()
+    url = url and checked_url(url)
     if topic:
         if not new_name and re.fullmatch("[0-9a-f]{32}", topic):
             raise UsageError("a topic id needs a name for the new topic: pass --as NAME")
@@ -90,7 +89,6 @@ def restore(
     elif new_name:
         raise UsageError("--as needs --topic")
     else:
-        require_server()
         from millstream_server.cli.local.restored_folder import prepare_folder
 
         prepare_folder(invocation, url, backup, Path(data))

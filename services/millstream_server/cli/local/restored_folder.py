@@ -19,7 +19,7 @@ from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.local.secured_folder import SecuredFolder
 from millstream_server.cli.security.files import write_file
 from millstream_server.node.config_sources import RESTORE_FILE
-from millstream_server.runtime.text.quantities import format_size
+from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 _CONCURRENT_READS = 16
@@ -87,7 +87,7 @@ def _report(
     size_bytes = sum(partition.size_bytes for topic in live for partition in topic.partitions)
     output.note(
         f"the backup was taken at {format_timestamp(point.cut_ms)}, and has "
-        f"{format_size(size_bytes)} in {len(topics)} topic{'s' * (len(topics) != 1)}"
+        f"{format_size(size_bytes)} in {counted(len(topics), 'topic')}"
     )
     warnings = [*problems, *plan.warnings()]
     if any(is_tiered(topic.configs) for topic in topics):

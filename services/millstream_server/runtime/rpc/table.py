@@ -82,6 +82,8 @@ class CallTable:
         self.gate: Gate | None = None
         #: Set it before the server starts. Without it, no quotas apply.
         self.throttle: Throttle | None = None
+        #: While this is set, it precedes the calls of clients, and may raise ServiceError.
+        self.precondition: Callable[[], None] | None = None
         #: The full names of the services that were added.
         self.services: list[str] = []
         #: The rows, by the path of their gRPC method.
@@ -247,6 +249,8 @@ class _Wrapper:
         """Admit the caller and run the handler. Returns the response, if the method has one."""
         row, gate = self._row, self._table.gate
         try:
+            if self._table.precondition and row.needs_login and not self._nodes_only:
+                self._table.precondition()
             request = None
             if gate is not None and not caller.from_node:
                 caller = await gate.admit(caller, row, context)

@@ -7,12 +7,10 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry, Gauge
 
-from millstream_metadata.backups import check_imported
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.callers import Caller, Context
 from millstream_server.runtime.rpc.gate import ACCESS_LOST
 from millstream_server.runtime.rpc.rows import Row
@@ -49,12 +47,7 @@ class Guard:
         clock: Clock,
         metrics: CollectorRegistry,
         jwts: "JwtLogins | None",
-        *,
-        restores: bool = False,
     ) -> None:
-        """``restores`` is True on a node with ``restore.from``."""
-        self._plane = plane
-        self._restores = restores
         self.config = config
         self.images = FreshImages(plane)
         audit = SecurityAudit(metrics, lambda text: hash_of(text) == config.admin_token_hash)
@@ -77,8 +70,6 @@ class Guard:
 
     async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
         """See ``Gate``. A node has already authenticated the client of a call that it forwards."""
-        if self._restores and row.needs_login and row.operation is not Operation.CLUSTER_ACTION:
-            check_imported(self._plane.image, restores=True)
         if caller.listener.authentication_mode == "off" or not row.needs_login:
             return caller
         if not caller.forwarded:
