@@ -18,7 +18,7 @@ from millstream_server.erasure.offsets import Erasure
 from millstream_server.erasure.wire import read_erasures
 from millstream_server.runtime.rpc.errors import error_of
 
-#: The time for calls that wait for a round, for the archive, or for a worker of low priority. The
+#: The time for calls that wait for a round, for the archive, or for a file's verification. The
 #: client's request.timeout.ms must allow it. The client notices a dead broker much sooner.
 LONG_CALL_MS = 3_600_000
 

@@ -41,9 +41,9 @@ async def begin(
 async def _back_up_to_archive(
     context: BrokerContext, *, validate_only: bool
 ) -> pb.BeginBackupResponse:
-    if context.archive is None:
+    if context.archive is None or context.backups.run_now is None:
         raise ServiceError(
-            Reason.INVALID_CONFIG,
+            Reason.INVALID_REQUEST,
             f"broker {context.node_id} has no archive.url, so the backup needs a URL, as in "
             "`millstream backup file:///mnt/backup`",
         )
