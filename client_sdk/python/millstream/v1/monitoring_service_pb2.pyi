@@ -912,7 +912,7 @@ class BackupSummary(_message.Message):
     is_continuous: _builtins.bool
     """True for the backup in the cluster's archive."""
     time_ms: _builtins.int
-    """When it was taken, milliseconds since 1970 UTC."""
+    """When it was taken, milliseconds since 1970 UTC. 0: its first run has not finished."""
     size_bytes: _builtins.int
     """Size of its records, including the objects that it shares with the archive. Unset for a separate backup."""
     has_erased_records: _builtins.bool

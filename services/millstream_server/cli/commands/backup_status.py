@@ -57,7 +57,7 @@ def _tables(found: "BackupStatus") -> list[Table]:
         {
             "url": backup.url,
             "kind": "continuous" if backup.is_continuous else "separate",
-            "time": format_timestamp(backup.time_ms),
+            "time": format_timestamp(backup.time_ms) if backup.time_ms else "unfinished",
             "size": None if backup.size_bytes is None else format_size(backup.size_bytes),
         }
         for backup in found.backups
