@@ -36,7 +36,7 @@ class Backup:
 
     def run(self, *words, code=0):
         address = self.client["bootstrap.servers"]
-        command = [sys.executable, "-m", "millstream_server.cli", "-b", address, *words]
+        command = [sys.executable, "-m", "millstream_server.cli", *words, "-b", address]
         result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
         assert result.returncode == code, result.stderr
         return result.stdout + (result.stderr if code else "")

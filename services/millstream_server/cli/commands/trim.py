@@ -1,6 +1,7 @@
 """``millstream topic trim``: deletes records, and waits until they have left the disks."""
 
 from collections.abc import Collection
+from contextlib import suppress
 from time import monotonic, sleep
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -244,3 +245,9 @@ def _await_removal(invocation: Invocation, admin: "Admin", topic: str, rows: _Ro
         output.warn("\n".join([*warnings, f"check again with `millstream topic describe {topic}`"]))
     elif any(row["logStartOffset"] for row in rows.values()):
         output.note("the deleted records have left the files of all replicas")
+    with suppress(MillstreamError):  # The caller may lack the permission, or the broker the call.
+        if admin.describe_backups().backups:
+            output.note(
+                "backups keep deleted records for backup.retention.ms (7 days by default); "
+                "`millstream erase` removes records there too"
+            )

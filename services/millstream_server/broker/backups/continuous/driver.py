@@ -39,8 +39,8 @@ class Driver:
         self._progress = context.broker.backups
         self._progress.run_now = self.run_now
         self._interval_ms = context.config.backup_interval_ms
-        # The callers that wait for the next round, each for the reason of its failure or "".
-        self._requests: list[asyncio.Future[str]] = []
+        # The callers that wait for the next round, each for its failure or None.
+        self._requests: list[asyncio.Future[ServiceError | None]] = []
         self._is_requested = asyncio.Event()
         # The newest commit, and when its successor is due by the monotonic clock.
         self._seen: BackupCommit | None = None
@@ -66,8 +66,8 @@ class Driver:
         """Like ``run_now``, but fail unless this broker drives the rounds."""
         self._requests.append(request := asyncio.get_running_loop().create_future())
         self._is_requested.set()
-        if reason := await request:
-            raise ServiceError(Reason.UNAVAILABLE, f"the backup failed: {reason}")
+        if error := await request:
+            raise ServiceError(error.reason, f"the backup failed: {error.message}")
 
     async def run(self) -> None:
         """Work until the task is cancelled. A long scan for garbage does not delay the rounds."""
@@ -78,7 +78,8 @@ class Driver:
                     await self._pause()
                     await self._step()
         finally:
-            self._respond(len(self._requests), "the broker is stopping")
+            stopping = ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
+            self._respond(len(self._requests), stopping)
 
     async def _pause(self) -> None:
         pause_ms = min(self._context.interval_ms, self._interval_ms or self._context.interval_ms)
@@ -102,11 +103,10 @@ class Driver:
         count, now_ms = len(self._requests), self._clock.monotonic_ms()
         if not self._is_driving:
             self._resign()
-            self._respond(count, "no broker is ready to drive it")
+            self._respond(count, ServiceError(Reason.UNAVAILABLE, "no broker can drive it yet"))
         elif count or now_ms >= self._rounds.at_ms:
             if count or self._is_round_due(now_ms):
-                await self._attempt(self._rounds, self._take_point)
-                self._respond(count, self._rounds.reason)
+                self._respond(count, await self._attempt(self._rounds, self._take_point))
             elif self._published != self._seen:
                 await self._attempt(self._rounds, self._publish)
         if self._is_driving and now_ms >= self._erasing.at_ms:
@@ -128,13 +128,17 @@ class Driver:
             return True
         return bool(self._interval_ms) and now_ms >= self._due_ms
 
-    def _respond(self, count: int, reason: str) -> None:
+    def _respond(self, count: int, error: ServiceError | None) -> None:
         for request in self._requests[:count]:
             if not request.done():
-                request.set_result(reason)
+                request.set_result(error)
         del self._requests[:count]
 
-    async def _attempt(self, retry: Retry, work: Callable[[], Awaitable[object]]) -> None:
+    async def _attempt(
+        self, retry: Retry, work: Callable[[], Awaitable[object]]
+    ) -> ServiceError | None:
+        """Return the failure, if any, after recording it."""
+        failure = None
         try:
             await work()
         except DeletionsSuspendedError:  # ``Presences`` reports a copy of the cluster.
@@ -145,9 +149,12 @@ class Driver:
                 _log.warning("the continuous backup cannot be updated", reason=reason)
             self._progress.failures += 1
             retry.fail(reason, _RETRY_MS, self._clock.monotonic_ms())
+            kind = error.reason if isinstance(error, ServiceError) else Reason.UNAVAILABLE
+            failure = ServiceError(kind, reason)
         else:
             retry.clear()
         self._report()
+        return failure
 
     def _report(self) -> None:
         self._progress.error = self._rounds.reason or self._erasing.reason or self._skipped

@@ -1,6 +1,6 @@
 """Takes and commits the successor of one point."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from msgspec.structs import asdict, replace
 
@@ -8,6 +8,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, StoredObject
 from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsRequest
+from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.points import write_point
 from millstream_server.backup.rounds.cut import Cut
@@ -17,6 +18,8 @@ from millstream_server.broker.backups.continuous.leaders import Leaders, Results
 from millstream_server.broker.backups.continuous.published import Published, ensure_published
 from millstream_server.cluster.backup_calls import commit_backup
 from millstream_server.storage.model.log_key import LogKey
+
+_ATTEMPTS = 3
 
 
 class NextPoint:
@@ -53,32 +56,39 @@ class NextPoint:
 
     async def take(self) -> RoundResult:
         """Run the round, and commit its point. Raises StoreError and ServiceError."""
-        context, previous = self._context, self._previous
-        result = await self._round.run()
-        point, backups = result.point, _partitions(previous._replace(point=result.point))
-        ref = await write_point(context.archive.store, previous.root, point, context.random)
-        image = (await ensure_published(context)).image
-        for key, (topic, _) in result.cut.partitions().items():
-            is_copied = (topic, key.partition) not in result.problems
-            is_new = is_copied and backups[key] != self._committed.get(key)
-            if is_new and self._is_unpinned(image, key):
-                raise ServiceError(
-                    Reason.UNAVAILABLE, f"{topic} was deleted or moved during the backup"
-                )
+        context, root = self._context, self._previous.root
+        for _ in range(_ATTEMPTS):
+            result = await self._round.run()
+            ref = await write_point(context.archive.store, root, result.point, context.random)
+            backups = _partitions(self._previous._replace(point=result.point))
+            changed = [
+                key
+                for key, (topic, _) in result.cut.partitions().items()
+                if (topic, key.partition) not in result.problems
+                and backups[key] != self._committed.get(key)
+            ]
+            image = (await ensure_published(context)).image
+            if not any(self._is_unpinned(image, key) for key in changed):
+                await commit_backup(self._cluster, self._commit(result, ref, backups.values()))
+                return result
+        raise ServiceError(Reason.UNAVAILABLE, "the leaders of tiered partitions keep changing")
+
+    def _commit(
+        self, result: RoundResult, ref: ObjectRef, backups: Collection[PartitionBackup]
+    ) -> BackupCommit:
+        previous, point = self._previous, result.point
         complete_ms = (previous.image.backups.commit or BackupCommit()).complete_ms
-        commit = BackupCommit(
+        return BackupCommit(
             archive_id=previous.image.archive.archive_id,
             sequence=point.sequence,
             previous_sequence=previous.sequence,
             cut_ms=point.cut_ms,
             point=StoredObject(**asdict(ref)),
-            erasure=min([result.cut.erasure, *(backup.erasure for backup in backups.values())]),
-            size_bytes=sum(backup.size_bytes for backup in backups.values()),
+            erasure=min([result.cut.erasure, *(backup.erasure for backup in backups)]),
+            size_bytes=sum(backup.size_bytes for backup in backups),
             stale_partition_count=len(result.problems),
             complete_ms=(complete_ms if previous.point else 0) if result.problems else point.cut_ms,
         )
-        await commit_backup(self._cluster, commit)
-        return result
 
     async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> Results:
         image = self._cluster.image
