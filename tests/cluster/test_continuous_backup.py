@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from millstream import Admin, Producer
+from millstream_server.cli.invocation.failures import 
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.sealed_topic import Topic
@@ -149,7 +150,7 @@ def test_a_backup_that_the_cluster_has_no_record_of_is_kept_until_an_operator_de
         backup.run("backup")
         (own,) = backup.points()
         newer = shutil.copy(own, own.with_name(own.name.replace("1-", "2-", 1)))
-        assert "no record of" in backup.run("backup", code=1)
+        assert "no record of" in backup.run("backup", code=)
         assert backup.points() == [own, newer]
         shutil.rmtree(own.parents[1])
         backup.run("backup")
