@@ -90,10 +90,24 @@ def test_trimmed_records_return_except_those_that_no_backup_saw(servers, run, tm
     assert read_offsets(servers, f"{topic}2", 6) == [0, 1, 2, 3, 4, 10]
 
 
+def test_erased_records_do_not_return_from_an_older_backup(servers, run, tmp_path):
+    write(servers, "leak")
+    run(f"backup {tmp_path}")
+    run("erase leak line --yes")
+    line = f"restore --topic leak --as leak2 --from {tmp_path}"
+    assert "records of erasure 1" in run(line, 67)
+    write(servers, "leak", 1)
+    run(f"backup {tmp_path}")
+    run(line)
+    assert read_offsets(servers, "leak2", 1) == [5]
+    wait_for_copy(run, servers)
+
+
 def test_a_node_serves_no_client_until_it_has_imported_its_backup(servers, run, tmp_path):
     backup, away = tmp_path / "backup", tmp_path / "away"
     write(servers, "orders")
     run(HOOK)
+    run("alert create errors orders error --above 5 --to oncall")
     run(f"backup {backup}")
     assert "enter oncall again" in run(f"restore --from {backup} --data {tmp_path}/data")
     backup.rename(away)
@@ -108,6 +122,7 @@ def test_a_node_serves_no_client_until_it_has_imported_its_backup(servers, run, 
             away.rename(backup)
             started.result()
             assert "omit its URL" in run("alert destination test oncall", 1, node.address)
+            assert "errors" in run("alert list", at=node.address)
             run(HOOK, at=node.address)
             wait_for_copy(run, node.address)
             node.kill()

@@ -44,9 +44,8 @@ def apply_attach_sources(builder: ImageBuilder, command: pb.AttachSources) -> No
 def settle(builder: ImageBuilder) -> None:
     """Finish the restores and passes that wait for no node any more. This follows every entry,
     because removing a topic, a replica or a node can have that effect too."""
-    sources = builder.backups.sources
-    if unused := [key for key, source in sources.items() if not _is_needed(builder, source)]:
-        _put_sources(builder, unused, {})
+    if builder.backups.sources:
+        _drop_unneeded(builder, builder.touched_partitions())
     for pending in builder.backups.pending_erasures():
         if pending.reported_node_ids and not unreported_brokers(pending, builder.nodes):
             erasure = deepcopy(pending)
@@ -58,6 +57,12 @@ def settle(builder: ImageBuilder) -> None:
             erasure.found = False
             del erasure.reported_node_ids[:]
             _put_erasures(builder, [erasure])
+
+
+def _drop_unneeded(builder: ImageBuilder, keys: Iterable[tuple[bytes, int]]) -> None:
+    sources = builder.backups.sources
+    if unneeded := [key for key in sources.keys() & keys if not _is_needed(builder, sources[key])]:
+        _put_sources(builder, unneeded, {})
 
 
 def _is_needed(builder: ImageBuilder, source: pb.RestoreSource) -> bool:
@@ -120,6 +125,7 @@ def _report_restores(builder: ImageBuilder, command: pb.RestoreReports) -> None:
             source.reports.extend(reports[node_id] for node_id in sorted(reports))
             sources[report.topic_id, report.partition] = source
     _put_sources(builder, [], sources)
+    _drop_unneeded(builder, sources)
 
 
 def _begin_erasure(builder: ImageBuilder, erasure: pb.Erasure) -> None:

@@ -120,6 +120,15 @@ class ImageBuilder:
         topic = self.topic(topic_id)
         return topic.partitions if topic is not None else ()
 
+    def touched_partitions(self) -> list[tuple[bytes, int]]:
+        """The partitions that this entry has added, changed or removed so far."""
+        removed = (
+            (topic.topic_id, partition.number)
+            for topic in self._removed_topics
+            for partition in topic.partitions
+        )
+        return [*self._changed_partitions, *removed]
+
     def put_topic(self, topic: TopicState, partitions: list[PartitionState] | None = None) -> None:
         """Add or replace a topic. Pass ``partitions`` only if they change."""
         self._own_topics()[topic.topic_id] = topic
