@@ -9,7 +9,6 @@ from contextlib import closing, contextmanager
 import pytest
 
 from millstream import Admin, Producer
-from millstream_server.cli.invocation.failures import 
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.sealed_topic import Topic
@@ -22,6 +21,7 @@ CONFIG = {
     "backup.interval.ms": 500,
     "offsets.topic.num.partitions": 1,
 }
+ABORTED = 74  # the exit code of a conflict
 LINES = [f"line {number}" for number in range(RECORDS)]
 
 
@@ -150,7 +150,7 @@ def test_a_backup_that_the_cluster_has_no_record_of_is_kept_until_an_operator_de
         backup.run("backup")
         (own,) = backup.points()
         newer = shutil.copy(own, own.with_name(own.name.replace("1-", "2-", 1)))
-        assert "no record of" in backup.run("backup", code=)
+        assert "no record of" in backup.run("backup", code=ABORTED)
         assert backup.points() == [own, newer]
         shutil.rmtree(own.parents[1])
         backup.run("backup")
