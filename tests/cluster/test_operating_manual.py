@@ -75,6 +75,12 @@ def test_logs_are_archived_for_a_year(terminal: Terminal) -> None:
         terminal.check(example)
 
 
+def test_a_leaked_password_is_erased(terminal: Terminal) -> None:
+    terminal.check(typed("millstream up -X log.seal.niceness=0"))
+    for example in runnable("erasing"):
+        terminal.check(example)
+
+
 def test_a_secured_node_receives_logs_from_a_token_and_shows_them_to_a_user(
     terminal: Terminal,
 ) -> None:
@@ -114,6 +120,7 @@ def test_the_settings_files_of_tls_init_connect_a_client_to_a_node(terminal: Ter
 def test_no_other_operating_page_has_commands_to_run() -> None:
     others = {page.stem for page in FOLDER.iterdir()} - {
         "archive",
+        "erasing",
         "retention",
         *SECURED_PAGES,
         *CLUSTER_PAGES,

@@ -29,7 +29,7 @@ class ErasedGroups:
         #: The fields of the groups that matched only a part of the query.
         self.similar_fields: set[str] = set()
 
-    def has_group(self, topics: Sequence[str], group: Mapping[str, str]) -> bool:
+    def has_group(self, topics: Sequence[str], group: Mapping[str, str | list[str]]) -> bool:
         """Return True if this group of a rule with these topics is erased."""
         if not group or not self._reads_erased(tuple(topics)):
             return False
@@ -43,14 +43,14 @@ class ErasedGroups:
 
     def has_example(self, topics: Sequence[str], message: str) -> bool:
         """Return True if the message of an overflow names an erased group. It does not say which
-        field a value belongs to, so each value is tried in each field of the query."""
+        field a value belongs to, so each field of the query gets all values."""
         examples = message.partition(_EXAMPLES)[2]
         if not examples:
             return False
         groups = examples.split(", ")
         values = {examples, *groups, *(value for group in groups for value in group.split("/"))}
         fields = [condition.field.name for condition in self._term.conditions()] or ["group"]
-        return any(self.has_group(topics, dict.fromkeys(fields, value)) for value in sorted(values))
+        return self.has_group(topics, dict.fromkeys(fields, sorted(values)))
 
     def has_alert(self, rule: Rule, alert: Alert) -> bool:
         """Return True if an alert has a value of an erased group."""

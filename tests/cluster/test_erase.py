@@ -1,0 +1,213 @@
+"""``millstream erase`` leaves no copy of the matching records, and changes no other record."""
+
+import io
+import json
+import logging
+import shutil
+from contextlib import suppress
+
+import pytest
+
+from millstream import Admin, AlertRule, Consumer, NewTopic, Producer, TopicPartition, search
+from millstream.testing import Cluster
+from millstream_server.broker.erasing import matches
+from millstream_server.cli.main import main
+from tests.sealing import wait_until_sealed
+from tests.stored_text import files_with
+from tests.tiered_topics import TieredTopic, archive_settings
+from tests.waiting import wait_until
+
+SECRET = "hunter2zqxj"
+
+
+@pytest.fixture
+def run(capsys):
+    """Run a command, check its exit code, and return its output."""
+
+    def run(cluster, *arguments, fails=False):
+        capsys.readouterr()
+        code = main([*arguments, "-b", cluster.bootstrap_servers])
+        output = "".join(capsys.readouterr())
+        assert bool(code) == fails, output
+        return output
+
+    yield run
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        logging.getLogger(name).setLevel(logging.NOTSET)
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("node")
+
+
+@pytest.fixture(scope="module")
+def node(folder):
+    with Cluster(folder=folder, alerts_interval_ms=200, log_seal_niceness=0) as cluster:
+        yield cluster
+
+
+def client(cluster):
+    return {"bootstrap.servers": cluster.bootstrap_servers}
+
+
+def leak(producer, topic, secret=SECRET):
+    """Send one batch of 30 lines, of which every tenth has the secret."""
+    for number in range(30):
+        user = secret if number % 10 == 9 else "ann"
+        producer.send(topic, json.dumps({"message": f"login {number}", "user": user}).encode())
+    producer.flush()
+
+
+def write(cluster, topic, secret=SECRET, codec="zstd"):
+    with Producer(client(cluster), compression_type=codec, linger_ms=10_000) as producer:
+        leak(producer, topic, secret)
+
+
+def consumed(cluster, topic):
+    """Return the committed values by offset."""
+    partition, values = TopicPartition(topic, 0), {}
+    with Consumer(
+        client(cluster), auto_offset_reset="earliest", isolation_level="read_committed"
+    ) as consumer:
+        consumer.assign([partition])
+        end_offset = consumer.end_offsets([partition])[partition]
+        while consumer.position(partition) < end_offset:
+            for record in consumer.getmany(timeout_ms=100).get(partition, ()):
+                values[record.offset] = record.value
+    return values
+
+
+def without_secret(values, secret=SECRET):
+    return {offset: value for offset, value in values.items() if secret.encode() not in value}
+
+
+@pytest.mark.slow
+def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp_path, run):
+    nodes, archive, separate = (tmp_path / name for name in ("nodes", "archive", "separate"))
+    with (
+        Cluster(3, folder=nodes, config=archive_settings(archive)) as cluster,
+        Admin(client(cluster)) as admin,
+        Producer(client(cluster), transactional_id="t", compression_type="gzip") as producer,
+    ):
+        tiered = TieredTopic(admin, client(cluster), "logs.tiered")
+        local = ("logs.sealed", "logs.open", "logs.trimmed", "logs.deleted")
+        admin.create_topics([NewTopic(name, 1) for name in local])
+        with suppress(ZeroDivisionError), producer.transaction():
+            leak(producer, "logs.tiered")
+            leak(producer, "logs.sealed")
+            raise ZeroDivisionError
+        for name in ("logs.tiered", *local):
+            write(cluster, name)
+        tiered.wait_until_evicted()
+        wait_until_sealed(cluster.bootstrap_servers, "logs.sealed")
+        # Reading fills the caches.
+        kept = {
+            name: without_secret(consumed(cluster, name)) for name in ("logs.tiered", "logs.sealed")
+        }
+        assert (
+            len(list(search("logs.*", SECRET, bootstrap_servers=cluster.bootstrap_servers))) == 15
+        )
+        with producer.transaction():
+            leak(producer, "logs.open")
+            write(cluster, "logs.open")
+            run(cluster, "backup")
+            run(cluster, "backup", separate.as_uri())
+            run(cluster, "topic", "trim", "logs.trimmed", "-o", "15", "--yes")
+            admin.delete_topics(["logs.deleted"])
+            for place in (nodes, archive, separate):
+                assert files_with(SECRET, place)
+            output = run(cluster, "erase", "logs.*", SECRET, "--yes", "--wait", "50s")
+            assert "erased 27 records from all replicas, the archive and its backup" in output
+            assert f"millstream backup {separate.as_uri()}" in output
+            assert files_with(SECRET, nodes, archive) == []
+        assert len(consumed(cluster, "logs.open")) == 81
+        assert {name: consumed(cluster, name) for name in kept} == kept
+        run(cluster, "backup", separate.as_uri())
+        assert files_with(SECRET, separate) == []
+        assert "separate backup" not in run(cluster, "erase", "status")
+        run(cluster, "restore", "--topic", "logs.deleted", "--as", "undeleted")
+        assert len(consumed(cluster, "undeleted")) == 27
+    with Cluster(folder=tmp_path / "restored", restore_from=archive.as_uri()) as restored:
+        assert {name: consumed(restored, name) for name in kept} == kept
+        wait_until(lambda: "complete" in run(restored, "erase", "status"), pause_s=0.2)
+    assert files_with(SECRET, tmp_path) == []
+
+
+def test_a_replica_that_was_down_is_named_and_erases_when_it_returns(tmp_path, run):
+    with Cluster(3, folder=tmp_path, log_seal_niceness=0) as cluster:
+        run(cluster, "topic", "create", "app", "-p", "1")
+        write(cluster, "app")
+        kept, down = without_secret(consumed(cluster, "app")), cluster.leader("app")
+        cluster.stop(down)
+        output = run(cluster, "erase", "app", SECRET, "--yes", "--wait", "0s", fails=True)
+        assert f"broker {down} (app-0): it is down" in output
+        wait_until(lambda: len(files_with(SECRET, tmp_path)) == 1, pause_s=0.2)
+        assert "in progress" in run(cluster, "erase", "status")
+        cluster.restart(cluster.kill_leader("app"))
+        cluster.restart(down)
+        wait_until(lambda: "complete" in run(cluster, "erase", "status"), pause_s=0.2)
+        assert files_with(SECRET, tmp_path) == []
+        assert consumed(cluster, "app") == kept
+
+
+def test_nothing_is_erased_without_confirmation(node, run):
+    write(node, "unconfirmed", "visible")
+    output = run(node, "erase", "unconfirmed", "visible", fails=True)
+    assert "Erase 3 records?" in output
+    assert 'offset 9: {"message": "login 9", "user": "visible"}' in output
+    assert "would erase 3" in run(node, "erase", "unconfirmed", "visible", "--dry-run", "--yes")
+    assert "no record matches" in run(node, "erase", "unconfirmed", "visible", "--until", "1h")
+    assert len(consumed(node, "unconfirmed")) == 30
+
+
+def test_an_erasure_deletes_set_aside_folders_and_never_shows_the_query(
+    node, folder, run, monkeypatch
+):
+    write(node, "repaired")
+    (segment,) = files_with(SECRET, folder)
+    set_aside = shutil.copytree(segment.parent, f"{segment.parent}.damaged")
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{SECRET}\n"))
+    output = run(node, "erase", "repaired", "--yes", "--wait", "50s")
+    assert set_aside in output
+    assert SECRET not in output
+    assert files_with(SECRET, folder) == []
+
+
+def test_invalid_erasures_are_rejected_with_the_next_step(node, run, monkeypatch):
+    write(node, "bad.plain", "scattered")
+    run(node, "topic", "create", "bad.table", "-c", "cleanup.policy=compact")
+    monkeypatch.setattr(matches, "RUNS_MAX", 2)
+    for topics, query, advice in (
+        ("bad.plain,bad.table", SECRET, "tombstone"),
+        ("bad.plain,missing*", SECRET, "no topic matches"),
+        ("bad.plain", " ", "topic trim"),
+        ("bad.plain", f'user~"{SECRET}("', "invalid at character"),
+        ("bad.plain", "scattered", "several steps"),
+    ):
+        output = run(node, "erase", topics, query, "--yes", fails=True)
+        assert advice in output
+        assert SECRET not in output
+    assert "compacted topic bad.table" in run(node, "erase", "bad.*", SECRET)
+    assert len(consumed(node, "bad.plain")) == 30
+
+
+def test_alerts_forget_the_groups_of_erased_lines_and_keep_the_others(node, folder, run):
+    def users(items):
+        return [item.group["user"] for item in items]
+
+    write(node, "alerted", "mallory")
+    with Admin(client(node)) as admin:
+        admin.create_alert(
+            AlertRule("logins", "alerted", above=0, group_by="user", window_ms=3_600_000)
+        )
+        wait_until(lambda: len(admin.list_alert_history("logins")) == 2)
+        assert "only a part" in run(node, "erase", "alerted", "login mallory", "--dry-run")
+        assert "alert records" in run(
+            node, "erase", "alerted", "user=mallory", "--yes", "--wait", "50s"
+        )
+        assert files_with("mallory", folder) == []
+        node.restart(1)
+        wait_until(lambda: users(admin.describe_alert("logins").firing) == ["ann"])
+        assert users(admin.list_alert_history("logins")) == ["ann"]
+    assert "internal topic" in run(node, "erase", "__alert_history", "ann", fails=True)

@@ -1,0 +1,45 @@
+"""Finds a text in files, however they compress it.
+
+The search does not rely on manifests or on file names, so it also covers files that no log uses.
+"""
+
+import os
+import re
+import sys
+import zlib
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+_ZSTD, _GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b\x08"
+
+
+def files_with(text: str, *folders: Path) -> list[Path]:
+    """Return the files that have the text in plain bytes, Parquet, zstd or gzip, at any depth."""
+    found = []
+    for path in [
+        Path(root, name) for top in folders for root, _, names in os.walk(top) for name in names
+    ]:
+        with suppress(FileNotFoundError):
+            if path.is_file() and any(text.encode() in form for form in _forms(path.read_bytes())):
+                found.append(path)
+    return found
+
+
+def _forms(data: bytes) -> Iterator[bytes]:
+    yield data
+    if data.startswith(b"PAR1") and data.endswith(b"PAR1") and data != b"PAR1":
+        yield repr(pq.ParquetFile(pa.BufferReader(data)).read().to_pylist()).encode()
+    for magic in re.finditer(re.escape(_ZSTD) + b"|" + _GZIP, data):
+        is_zstd = magic[0] == _ZSTD
+        stream = zstd.ZstdDecompressor() if is_zstd else zlib.decompressobj(31)
+        with suppress(zlib.error, zstd.ZstdError):
+            yield from _forms(stream.decompress(data[magic.start() :]))

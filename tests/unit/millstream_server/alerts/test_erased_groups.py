@@ -1,0 +1,42 @@
+"""An erasure removes exactly those groups of a rule whose values match its query."""
+
+import pytest
+
+from millstream.v1.alert_service_pb2 import AlertRule
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.alerts.decisions.erased_groups import ErasedGroups
+from millstream_server.alerts.decisions.machine import initial_state
+from millstream_server.alerts.decisions.rule import rule_of
+from millstream_server.alerts.decisions.state import Alert
+from millstream_server.alerts.decisions.wording import overflow_message
+from millstream_server.alerts.storage.records import encode
+
+
+def state_with(*users):
+    stored = AlertRule(name="r", topics=["logs"], group_by=["host", "user"], silence={})
+    state = initial_state(rule_of(AlertRuleRecord(rule=stored)))
+    state.held = [Alert(since_ms=1, labels=("web", user)) for user in users]
+    state.alerts = {alert.labels: alert for alert in state.held}
+    state.expected = {key: key for key in state.alerts}
+    message = overflow_message(state.rule, state.held)
+    state.overflow = Alert(role="overflow", since_ms=1, message=message)
+    return state
+
+
+@pytest.mark.parametrize(
+    "query", ["MALLORY", "user=mallory", "user~^mal", "mallory OR eve", "host=web user=mallory"]
+)
+def test_a_matching_group_leaves_every_part_of_the_state(query):
+    state = state_with("ann", "mallory")
+    assert ErasedGroups(query, lambda _: True).remove_from(state)
+    assert b"mallory" not in encode(state)
+    assert list(state.alerts) == list(state.expected) == [("web", "ann")]
+
+
+@pytest.mark.parametrize(
+    ("query", "reads_erased"), [("NOT eve", True), ("host=web eve", True), ("ann", False)]
+)
+def test_negations_partial_matches_and_other_topics_remove_no_group(query, reads_erased):
+    state = state_with("ann")
+    assert not ErasedGroups(query, lambda _: reads_erased).remove_from(state)
+    assert state == state_with("ann")

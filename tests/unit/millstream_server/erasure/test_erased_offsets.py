@@ -1,0 +1,25 @@
+"""Erased offsets behave like a set of offsets with leader epochs, also after being stored."""
+
+from random import Random
+
+import pytest
+
+from millstream_server.erasure.offsets import ErasedOffsets, erased_in
+from millstream_server.erasure.wire import decode_erasure, encode_records, record_count
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_stored_erasure_names_exactly_its_records(seed):
+    random = Random(seed)
+    records = {(random.randrange(40), random.randrange(2)) for _ in range(30)}
+    stored = encode_records({(b"t", 1): ErasedOffsets.of_records(records)})
+    erasures = [decode_erasure(3, stored)]
+    erased = erased_in(erasures, b"t", 1, after=2)
+    assert record_count(stored) == erased.count == len(records)
+    assert not erased_in(erasures, b"t", 0) | erased_in(erasures, b"t", 1, after=3)
+    for start in range(42):
+        batch = range(start, start + random.randint(1, 5))
+        assert erased.overlaps(start, batch.stop) == any(offset in batch for offset, _ in records)
+        for epoch in range(3):
+            expected = [offset for offset in batch if (offset, epoch) in records]
+            assert erased.within(start, batch.stop, epoch) == expected
