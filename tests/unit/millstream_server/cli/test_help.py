@@ -96,7 +96,8 @@ def test_the_examples_in_the_help_are_valid_commands():
     ]
     assert examples
     for path, line in examples:
-        arguments = shlex.split(line.removeprefix(f"millstream {path} "))
+        typed = "backup" if path == "backup create" else path  # the default subcommand
+        arguments = shlex.split(line.removeprefix(f"millstream {typed} "))
         COMMANDS[path].make_context(path, arguments)
 
 

@@ -39,6 +39,7 @@ EVERYDAY = {
     "AllocateProducerId",
     "InitTransactions",
     "EndTransaction",
+    "RenewCut",
     # These have side effects only if auto.create.topics.enable is set.
     "DescribeTopics",
     "FindCoordinator",
