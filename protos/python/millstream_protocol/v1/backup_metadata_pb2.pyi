@@ -380,7 +380,6 @@ class RestoreSource(_message.Message):
     FIRST_LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     REPORTS_FIELD_NUMBER: _builtins.int
     TIME_MS_FIELD_NUMBER: _builtins.int
-    POINT_SEQUENCE_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
@@ -401,8 +400,6 @@ class RestoreSource(_message.Message):
     """The leader epoch with which the restored partition was created."""
     time_ms: _builtins.int
     """When the restore began, milliseconds since 1970 UTC."""
-    point_sequence: _builtins.int
-    """Sequence number of the point that has the manifest."""
     @_builtins.property
     def manifest(self) -> Global___StoredObject:
         """The partition manifest."""
@@ -426,11 +423,10 @@ class RestoreSource(_message.Message):
         first_leader_epoch: _builtins.int = ...,
         reports: _abc.Iterable[Global___RestoreReport] | None = ...,
         time_ms: _builtins.int = ...,
-        point_sequence: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["manifest", b"manifest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "manifest", b"manifest", "partition", b"partition", "point_sequence", b"point_sequence", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "time_ms", b"time_ms", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "first_leader_epoch", b"first_leader_epoch", "manifest", b"manifest", "partition", b"partition", "reports", b"reports", "root", b"root", "size_bytes", b"size_bytes", "source_topic_id", b"source_topic_id", "start_offset", b"start_offset", "time_ms", b"time_ms", "topic_id", b"topic_id", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -87,7 +87,6 @@ def creation_of(
             root=restore.root,
             source_topic_id=topic.topic_id,
             time_ms=restore.time_ms,
-            point_sequence=restore.point.sequence,
         ),
     )
     for partition in partitions:
