@@ -275,3 +275,15 @@ async def test_backup_matches_a_randomly_changing_log_after_every_collection(wor
         assert {item for item in expected if item[0] >= world.log.start} <= restored
         assert restored <= expected
     assert (await verify(world.loader, FOLDER.root, world.point, inline)).problems == []
+
+
+async def test_long_history_costs_few_requests_per_copy(world):
+    for _ in range(300):
+        world.append(60)
+    await world.copy()
+    assert len((await world.manifest()).pages) > 15
+    before = sum(world.store.counters.requests.values())
+    world.append()
+    world.erase(700)
+    await world.copy()
+    assert sum(world.store.counters.requests.values()) - before <= 12
