@@ -139,7 +139,10 @@ class Wiper:
             raise ServiceError(
                 Reason.UNAVAILABLE, "the leader has no archive: set archive.url, and restart it"
             )
-        return await context.archiving.erase(log.key, erased)
+        is_found = await context.archiving.erase(log.key, erased)
+        with _as_service_error(replica):
+            await self._remove_leftovers(log)  # The downloaded segments have the records.
+        return is_found
 
     async def set_aside_folders(self, topic_ids: Collection[bytes]) -> list[str]:
         """Return the folders that repairs have kept for an operator. ``finish`` removes them."""
