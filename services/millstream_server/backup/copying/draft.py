@@ -18,13 +18,14 @@ class Draft:
 
     def __init__(self, objects: PartitionObjects, spans: Sequence[PageRef | Entry]) -> None:
         self.objects = objects
-        self.spans = list(spans)
+        self.spans: list[PageRef | Entry] = list(spans)
 
     async def entries(
         self, offsets: range, where: Callable[[Span], bool] | None = None
     ) -> AsyncIterator[Entry]:
         """Yield the entries that overlap some offsets. The caller may replace them meanwhile."""
-        for span in filter(where, between(self.spans, offsets.start, offsets.stop)):
+        spans = between(self.spans, offsets.start, offsets.stop)
+        for span in (each for each in spans if where is None or where(each)):
             entries = await self.objects.page(span) if isinstance(span, PageRef) else [span]
             for entry in between(entries, offsets.start, offsets.stop):
                 if where is None or where(entry):
