@@ -13,7 +13,9 @@ from millstream_server.alerts.storage.records import encode
 
 
 def state_with(*users):
-    stored = AlertRule(name="r", topics=["logs"], group_by=["host", "user"], silence={})
+    stored = AlertRule(
+        name="r", topics=["logs"], group_by=["host", "user"], kind="ALERT_KIND_SILENCE"
+    )
     state = initial_state(rule_of(AlertRuleRecord(rule=stored)))
     state.held = [Alert(since_ms=1, labels=("web", user)) for user in users]
     state.alerts = {alert.labels: alert for alert in state.held}
