@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import cache
 
 from millstream_metadata.image import ALERT_HISTORY_TOPIC
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.state import Event, RuleState
@@ -30,7 +31,8 @@ async def find_copies(
         return any(map(scope.includes_name, request.wanted.topics))
 
     groups = ErasedGroups(request.wanted.query, reads_erased)
-    topic = context.search.routing.topic(request.topic)
+    if (topic := context.cluster.image.topic(request.topic)) is None:
+        raise ServiceError(Reason.LEADER_NOT_AVAILABLE, f"{request.topic} is not known yet")
     runs: Iterable[ErasedRun] = ()
     if request.topic == ALERT_HISTORY_TOPIC:
         runs = events = await _history_runs(context, groups, request.wanted.since_ms)

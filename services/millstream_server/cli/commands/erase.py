@@ -16,7 +16,7 @@ from millstream_server.cli.logs import arguments
 from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 _POLL_S = 0.25
-# The command says what it waits for once that has not changed for this long.
+# The command reports a problem once it has lasted this long.
 _PATIENCE_S = 3.0
 
 
@@ -127,9 +127,10 @@ def _wait(
             raise CommandError(f"you may no longer describe the topics of erasure {number}")
         if status.is_complete or monotonic() >= started_s + wait_s:
             return status, listing.has_archive
+        problems = status.backup_problem, *(each.problem for each in status.unfinished_brokers)
         if (text := "; ".join(reports.obstacles(status))) != last:
             last, changed_s = text, monotonic()
-        elif text != shown and monotonic() >= changed_s + _PATIENCE_S:
+        elif any(problems) and text != shown and monotonic() >= changed_s + _PATIENCE_S:
             shown = text
             invocation.output.note(f"waiting for {text}")
         sleep(_POLL_S)
