@@ -11,7 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.changes import Change, Limits
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.rules.conflicts import (
     ConflictError,
@@ -23,8 +23,6 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.cluster.archive_calls import PointerCommit
 
 _log = structlog.get_logger()
-# A retry cannot read an object after these failures.
-LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
 # A head lists the garbage of at most this many commits. A sweep finds that of the others.
 _SUPERSEDED_MAX = 128
 

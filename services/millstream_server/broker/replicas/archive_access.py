@@ -9,10 +9,10 @@ from millstream_server.archive.cache.block_cache import BlockCache, Lease
 from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.archive.manifests.format import ObjectRef, Span
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import LOST, Cause, StoreError
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
 from millstream_server.broker.replicas.archived.sources import Sources
-from millstream_server.broker.replicas.archived.watched_store import LOST, WatchedStore
+from millstream_server.broker.replicas.archived.watched_store import WatchedStore
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
 from millstream_server.broker.replicas.lost_objects import LostObject, Problems
 from millstream_server.broker.replicas.registry import Replicas

@@ -13,13 +13,13 @@ from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.loader import ManifestLoader, between
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.manifest import Gap, Manifest, decode_manifest
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
-from millstream_server.broker.replicas.archived.watched_store import LOST, WatchedStore
+from millstream_server.broker.replicas.archived.watched_store import WatchedStore
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import ErasedOffsets, erased_in
 from millstream_server.storage.model.aborted import AbortedTransaction
@@ -59,16 +59,23 @@ class OpenSource:
             offsets = listing.offsets_of(next(between(listing.spans, offset, offset + 1)))
         if (newest := await self._newest_manifest()) is None:
             return False
-        if offset not in (same := _same_offsets(listing, offsets, newest)):
-            return False
-        other = replace(listing, spans=newest.spans, offsets=same)
-        if isinstance(await other.entry_at(offset), Gap) and listing.spans:
+        same = _same_offsets(listing, offsets, newest)
+        other = replace(listing, spans=newest.spans)
+        async for entry in other.entries(same.start, same.stop):
+            if isinstance(entry, Gap):  # The restored point may have had records there.
+                start, end = same.start, min(same.stop, entry.base_offset)
+                same = (
+                    range(start, end)
+                    if offset < entry.end_offset
+                    else range(entry.end_offset, same.stop)
+                )
+        if offset not in same:
             return False
         self._replacements = [
             kept
             for kept in self._replacements
             if kept.offsets.stop <= same.start or same.stop <= kept.offsets.start
-        ] + [other]
+        ] + [replace(other, offsets=same)]
         return True
 
     async def _newest_manifest(self) -> Manifest | None:

@@ -11,7 +11,6 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.system.interfaces import T
 
 _DOWN = (Cause.UNREACHABLE, Cause.TIMEOUT)
-LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
 # After one reader has waited in vain, the next ones wait only for this share of the time. A request
 # for many partitions then fails about as quickly as a request for one.
 _STALLED_SHARE = 0.05

@@ -1,0 +1,54 @@
+"""An erasure finds the records that a search hides, and fails if it cannot scan all."""
+
+import pytest
+
+from millstream_protocol.errors import ServiceError
+from millstream_server.broker.erasing.finding import MatchFinder, Wanted
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.erasure.offsets import ErasedOffsets
+from tests.fakes.archiving_brokers import TOPIC
+from tests.fakes.broker_node import batch_of, produce_request
+from tests.fakes.scripted_joins import ScriptedJoins, in_transaction, produce, write_marker
+from tests.unit.millstream_server.logs.queries.test_sealed_service import Worker
+
+
+async def find(brokers, query, **options):
+    """Return the offsets of the matches, and of the samples."""
+    finder = MatchFinder(brokers.leader.app.replicas, Worker())
+    pieces = finder.in_log(brokers.leader.replica(TOPIC), Wanted(query, **options))
+    found = [piece async for piece in pieces]
+    erased = ErasedOffsets(run for piece in found for run in piece.ranges)
+    samples = sorted(hit.record.offset for piece in found for hit in piece.samples)
+    return erased.within(0, 1 << 40, leader_epoch=1), samples
+
+
+async def test_aborted_and_open_transactions_are_found_in_every_tier(brokers, monkeypatch):
+    monkeypatch.setattr(TransactionCoordinators, "join", (joins := ScriptedJoins()).join)
+    node, topic_id = brokers.leader, brokers.key[0]
+    await produce(node, in_transaction(topic_id))
+    await write_marker(node, topic_id, 1)
+    brokers.lines += ["aborted", "marker"]
+    await brokers.write(1, "value")
+    await brokers.write(1, "other")
+    assert await find(brokers, "value") == ([0, 2], [0, 2])
+    await brokers.evict()
+    joins.result = 2
+    assert await produce(node, in_transaction(topic_id, 1)) == [4]
+    assert await find(brokers, "value") == ([0, 2, 4], [0, 2, 4])
+    assert await find(brokers, "value", since_ms=1 << 50) == ([], [])
+
+
+async def test_matches_beyond_the_limit_of_one_scan_are_found(brokers):
+    batch = batch_of(*[b"secret", b"other"] * 5_000)
+    await produce(brokers.leader, produce_request(brokers.key[0], batch))
+    offsets, samples = await find(brokers, "secret")
+    assert (offsets, samples) == ([*range(0, 10_000, 2)], [0, 2, 4, 6, 8])
+
+
+async def test_a_lost_object_fails_the_scan_without_quoting_the_query(brokers):
+    await brokers.archive()
+    await brokers.evict()
+    del brokers.bucket.objects[brokers.folder.key(brokers.segments()[0]["parquet"]["name"])]
+    with pytest.raises(ServiceError, match=r"cannot be scanned completely.*parquet") as raised:
+        await find(brokers, "hunter2")
+    assert "hunter2" not in str(raised.value)
