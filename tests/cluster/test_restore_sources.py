@@ -41,7 +41,9 @@ class Backups(NamedTuple):
 def original(tmp_path_factory):
     folder = tmp_path_factory.mktemp("original")
     with (
-        single_node(folder, **archive_settings(folder / "archive")) as node,
+        single_node(
+            folder, archive_delete_delay_ms=1000, **archive_settings(folder / "archive")
+        ) as node,
         closing(Native(node.address, node.kafka_bootstrap)) as native,
     ):
         yield native
@@ -106,7 +108,7 @@ def test_a_stalled_restore_serves_the_backup_and_finishes_from_a_later_point(
             consumer.seek(partition, 1)
             read = consumer.consume(len(records), 60)
         assert [(record.offset, record.value) for record in read] == expected
-        assert native.offset(topic, OffsetSpec.for_timestamp(LATE_MS)) == records[-1].offset
+        assert native.offset(topic, OffsetSpec.at(LATE_MS)) == records[-1].offset
         hits = search(topic, "", since=1, bootstrap_servers=node.address)
         assert sorted(hit.offset for hit in hits) == [
             record.offset for record in records if record.timestamp_ms
@@ -141,3 +143,15 @@ def test_a_tiered_topic_is_restored_across_records_that_no_backup_saw(original, 
     kafka = Confluent(original.kafka_bootstrap, tmp_path)
     for read in original.consume("again"), kafka.consume("again", 2, "read_committed"):
         assert [(record.offset, record.value) for record in read] == [(0, b"trimmed"), (6, b"kept")]
+
+
+def test_an_erasure_finds_the_records_of_a_deleted_topic_in_the_continuous_backup(original, capfd):
+    servers, topic = original.bootstrap, original.topic(configs=UNMERGED)
+    write_varied_log(servers, topic)
+    seal_topic(servers, topic)
+    original.admin.alter_configs({topic: {"seal.enable": "false"}})
+    write_varied_log(servers, topic)
+    millstream(servers, "backup")
+    original.admin.delete_topics([topic])
+    millstream(servers, "erase", topic, 'aborted OR "line 7."', "--yes")
+    assert f"{topic}: 4 matching records" in capfd.readouterr().err

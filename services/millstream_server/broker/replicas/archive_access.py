@@ -13,9 +13,9 @@ from millstream_server.archive.store.errors import LOST, Cause, StoreError
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
 from millstream_server.broker.replicas.archived.sources import Sources
 from millstream_server.broker.replicas.archived.watched_store import WatchedStore
+from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
 from millstream_server.broker.replicas.lost_objects import LostObject, Problems
-from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
@@ -32,16 +32,20 @@ class ArchiveAccess:
     """One broker's way to the records that are not on its disk."""
 
     def __init__(
-        self, replicas: Replicas, archive: ArchiveBinding | None, folder: CacheFolder
+        self,
+        context: BrokerContext,
+        archive: ArchiveBinding | None,
+        sources: Sources,
+        folder: CacheFolder,
     ) -> None:
-        self._context = context = replicas.context
+        self._context = context
         self._archive = archive
         self._own: WatchedStore | None = None
         if archive is not None:
             self._own = WatchedStore(
                 context, archive.store, archive.manifests, lambda: archive.problem
             )
-        self.sources = Sources(replicas)
+        self.sources = sources
         self.cache = BlockCache(folder, self.cache_limit_bytes)
         self.problems = Problems(context)
         # The partition and the base offset of each cached object.
@@ -163,7 +167,7 @@ class ArchiveAccess:
             with suppress(StoreError):
                 end_offset = await self._end_of_loss(key, offset)
                 if end_offset > offset:
-                    advice += f", or trim the partition to offset {end_offset}"
+                    advice += f", or delete all records below offset {end_offset} with a trim"
             raise LostObjectError(
                 f"{failure}; {advice}; `millstream backup verify` lists all such objects"
             ) from error

@@ -14,6 +14,7 @@ from millstream_server.broker.replicas.archived.downloads import Downloads
 from millstream_server.broker.replicas.archived.frames import beginning_at
 from millstream_server.broker.replicas.archived.lookups import ArchivedLookups
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments, OpenSegment
+from millstream_server.broker.replicas.archived.sources import Sources
 from millstream_server.broker.replicas.filling import ArchivedFill, UnloadedError
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
@@ -49,7 +50,8 @@ class ArchivedReads:
         self._archive = archive
         self._spans = context.directory.filled
         folder = CacheFolder(files, f"{context.directory.path}/{_CACHE_FOLDER}", thread)
-        self.access = ArchiveAccess(replicas, archive, folder)
+        sources = Sources(context, replicas.by_key, replicas.erasures.read)
+        self.access = ArchiveAccess(context, archive, sources, folder)
         self.problems = self.access.problems
         self.segments = ArchivedSegments(context, self.access, files)
         self._downloads = Downloads(context, self.access, self.segments)

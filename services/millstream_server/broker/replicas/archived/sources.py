@@ -4,7 +4,7 @@ The original cluster may still be running, and then deletes the objects that its
 no longer needs. That point serves as a replacement wherever it has the same records.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -20,8 +20,9 @@ from millstream_server.backup.format.manifest import Gap, Manifest, decode_manif
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.archived.listing import Listing, not_archived
 from millstream_server.broker.replicas.archived.watched_store import WatchedStore
-from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.erasure.offsets import ErasedOffsets, erased_in
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.erasure.offsets import ErasedOffsets, Erasure, erased_in
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import StorageError
@@ -95,9 +96,15 @@ class OpenSource:
 class Sources:
     """The restore sources of one broker. Call its methods on the event loop."""
 
-    def __init__(self, replicas: Replicas) -> None:
+    def __init__(
+        self,
+        context: BrokerContext,
+        replicas: Mapping[tuple[bytes, int], Replica],
+        erasures_after: Callable[[int], Awaitable[Sequence[Erasure]]],
+    ) -> None:
         self._replicas = replicas
-        self._context = replicas.context
+        self._context = context
+        self._erasures_after = erasures_after
         self._stores: dict[str, WatchedStore] = {}
         self._opened: list[ObjectStore] = []
         self._sources: dict[LogKey, OpenSource] = {}
@@ -154,10 +161,10 @@ class Sources:
             manifest = await store.wait(store.manifests.load(folder, ref, decode_manifest))
             interrupted = [AbortedTransaction(*each, end) for each in manifest.open_transactions]
         except StoreError as error:
-            if error.cause not in LOST or key not in self._replicas.by_key:
+            if error.cause not in LOST or key not in self._replicas:
                 raise
             # A seeded log knows enough to recognize its records in a later point.
-            log = self._replicas.by_key[key].log
+            log = self._replicas[key].log
             interrupted = log.aborted.between(end, end)
             manifest = Manifest(
                 start_offset=0, log_start_offset=0, end_offset=0, epochs=log.epochs.entries
@@ -187,7 +194,7 @@ class Sources:
         ):
             return ErasedOffsets()
         try:
-            erasures = await self._replicas.erasures.read(after)
+            erasures = await self._erasures_after(after)
         except ServiceError as error:
             raise StorageError(f"the erased offsets cannot be read: {error.message}") from None
         return erased_in(erasures, source.source_topic_id, source.partition)

@@ -52,3 +52,11 @@ async def test_a_lost_object_fails_the_scan_without_quoting_the_query(brokers):
     with pytest.raises(ServiceError, match=r"cannot be scanned completely.*parquet") as raised:
         await find(brokers, "hunter2")
     assert "hunter2" not in str(raised.value)
+
+
+async def test_segments_that_an_unclean_election_has_set_aside_are_scanned(brokers):
+    await brokers.archive()
+    await brokers.start(2)
+    await brokers.elect(2)
+    await brokers.context.archiving.resume(brokers.key)
+    assert await find(brokers, "0003") == ([3], [3])
