@@ -16,6 +16,7 @@ from millstream_server.backup.format.manifest import Entry
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.broker.archiving.transfers import Transfers, UnusableFilesError
 from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.archived.reads import remote_reads
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.sealed.jobs import Failed, PlainSource, RewriteJob, SealedSource
@@ -37,7 +38,7 @@ class Restoring(Transfers):
     async def run(self) -> None:
         """Copy and commit the next segments."""
         manifest, log = self._manifest, self._log
-        access = self._context.replicas.reader.remote().access
+        access = remote_reads(self._context.replicas).access
         head = await manifest.head()
         start_offset, offset = log.start_offset, manifest.next_offset
         copied: list[ArchivedSegment] = []
@@ -60,7 +61,7 @@ class Restoring(Transfers):
     async def _copy(self, head: Head | None, wanted: range) -> ArchivedSegment:
         """Write the first of the wanted offsets as one segment."""
         self._manifest.check_led()
-        sources = self._context.replicas.reader.remote().access.sources
+        sources = remote_reads(self._context.replicas).access.sources
         listing = await sources.listing(self._log.key, wanted.start)
         wanted = range(wanted.start, min(wanted.stop, listing.offsets.stop))
         entry, stem = await listing.entry_at(wanted.start), self._manifest.new_stem(head)
@@ -109,7 +110,7 @@ class Restoring(Transfers):
                 break
             end_offset, size_bytes = entry.end_offset, size_bytes + entry.record_bytes
         context, log, config = self._context, self._log, self._log.config
-        remote, offsets = context.replicas.reader.remote(), wanted[: end_offset - wanted.start]
+        remote, offsets = remote_reads(context.replicas), wanted[: end_offset - wanted.start]
         aborted, position = (*await remote.aborted(log.key, offsets), *listing.interrupted), 0
         async with self._temporary(0) as plain, self._temporary(2 * size_bytes) as target:
             async for frames in remote.batches(log.key, offsets, config.log_append_time):

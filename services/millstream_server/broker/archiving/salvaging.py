@@ -12,8 +12,8 @@ from millstream_server.archive.manifests.format import (
     decode_page,
 )
 from millstream_server.archive.manifests.names import HEAD, PAGE, PARQUET
-from millstream_server.archive.store.errors import StoreError
-from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.rules.conflicts import (
     ConflictError,
     longest_run,

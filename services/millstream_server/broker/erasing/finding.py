@@ -18,6 +18,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.erasing.places import backup_listing, set_aside_listings
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.archived.reads import remote_reads
 from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
@@ -198,7 +199,7 @@ class MatchFinder:
         for offsets in await run_job(self._replicas.context.reads, local):
             yield offsets
         if (start_offset := log.start_offset) < local_start:
-            listing = await self._reader.remote().access.listing(log.key, local_start - 1)
+            listing = await remote_reads(self._replicas).access.listing(log.key, local_start - 1)
             async for entry in listing.entries(start_offset, local_start):
                 own = range(entry.base_offset, min(entry.end_offset, local_start))
                 for offsets in _aborted_offsets(await listing.aborted(entry), own):

@@ -10,6 +10,7 @@ from millstream_server.backup.format.manifest import decode_manifest
 from millstream_server.backup.points import read_point
 from millstream_server.broker.archiving.set_aside import has_entries
 from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.archived.reads import remote_reads
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import StorageError
@@ -25,7 +26,7 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogC
     if context.archive is None:
         raise StorageError(f"node {context.node_id} has no archive.url to read the backup")
     store, root = (
-        replicas.reader.remote().access.sources.store(context.archive.store.url),
+        remote_reads(replicas).access.sources.store(context.archive.store.url),
         root_of(image),
     )
     ref = ObjectRef(commit.point.name, commit.point.size_bytes, commit.point.crc32c)
@@ -52,7 +53,7 @@ async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[t
     archive, image = replicas.context.archive, replicas.context.cluster.image
     if archive is None or image.archive.pointer(*key) is None:
         return
-    store = replicas.reader.remote().access.sources.store(archive.store.url)
+    store = remote_reads(replicas).access.sources.store(archive.store.url)
     folder = PartitionFolder.of(image, *key)
     async for listed in store.objects.objects(folder.published_path):
         if has_entries(listed.key):

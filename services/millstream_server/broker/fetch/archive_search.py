@@ -12,11 +12,10 @@ from millstream_server.archive.loader import between
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef
 from millstream_server.backup.format.manifest import Gap
 from millstream_server.broker.fetch.search_chunks import archived_chunk, in_time_range
-from millstream_server.broker.replicas.archive_access import (
-    LostObjectError,
-)
-from millstream_server.broker.replicas.archive_tier import ArchiveTier
 from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.archived.reads import remote_reads
+from millstream_server.broker.replicas.lost_objects import LostObjectError
+from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.logs.index.layout import FIRST_READ_BYTES
 from millstream_server.logs.queries.workers import Workers
 from millstream_server.storage.log.chunks import StoredChunk
@@ -29,7 +28,8 @@ from millstream_server.storage.sealed.cached import Missing
 class ArchiveSearch:
     """Divides a chunk by the manifest, and downloads the ranges that a worker needs to scan it."""
 
-    def __init__(self, tier: ArchiveTier, workers: Workers, worker_count: int) -> None:
+    def __init__(self, replicas: Replicas, workers: Workers, worker_count: int) -> None:
+        tier = remote_reads(replicas)
         self._access = tier.access
         self._segments = tier.segments
         self._workers = workers

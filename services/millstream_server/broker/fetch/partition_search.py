@@ -138,9 +138,7 @@ class PartitionSearch:
         """The search of the archive and of backups. Raises StorageError without either."""
         from millstream_server.broker.fetch.archive_search import ArchiveSearch
 
-        return ArchiveSearch(
-            self._reader.remote(), self._workers, self._context.config.search_workers
-        )
+        return ArchiveSearch(self._replicas, self._workers, self._context.config.search_workers)
 
     async def _search_archive(
         self, replica: Replica, request: pb.SearchSpanRequest

@@ -15,17 +15,13 @@ from millstream_server.broker.replicas.archived.sources import Sources
 from millstream_server.broker.replicas.archived.watched_store import WatchedStore
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
-from millstream_server.broker.replicas.lost_objects import LostObject, Problems
+from millstream_server.broker.replicas.lost_objects import LostObject, LostObjectError, Problems
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.sealed.cached import RemoteFile
 
 _DISK_PERCENT_MAX = 5
-
-
-class LostObjectError(StorageError):
-    """The store responds, but an object of its current manifest is missing or corrupt."""
 
 
 class ArchiveAccess:

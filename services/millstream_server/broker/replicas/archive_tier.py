@@ -1,15 +1,13 @@
 """What ``Reader`` needs from the archive. The package ``archived`` implements it."""
 
-from collections.abc import AsyncIterator
 from typing import Protocol
 
-from millstream_server.broker.replicas.archive_access import ArchiveAccess
-from millstream_server.broker.replicas.archived.segments import ArchivedSegments
+from millstream_server.archive.cache.block_cache import BlockCache
 from millstream_server.broker.replicas.lost_objects import Problems
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
-from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
+from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.run import Run
 
@@ -24,12 +22,23 @@ class TimeLookups(Protocol):
         """Return the first record with the largest timestamp, if that is at least ``low_ms``."""
 
 
+class CachedAccess(Protocol):
+    """The downloaded parts of the archive."""
+
+    cache: BlockCache
+
+    def is_deleted(self, key: LogKey, offset: int) -> bool:
+        """Return True if an archived offset has left the manifest."""
+
+
 class ArchiveTier(Protocol):
     """The records below the local starts of a broker's logs."""
 
-    access: ArchiveAccess
     problems: Problems
-    segments: ArchivedSegments
+
+    @property
+    def access(self) -> CachedAccess:
+        """The state that metrics and health report."""
 
     @property
     def lookups(self) -> TimeLookups:
@@ -37,12 +46,6 @@ class ArchiveTier(Protocol):
 
     def forget(self) -> None:
         """Drop all downloaded records."""
-
-    def batches(self, key: LogKey, offsets: range, log_append_time: bool) -> AsyncIterator[bytes]:
-        """Yield the framed batches of a restore source. Raises StorageError."""
-
-    async def aborted(self, key: LogKey, offsets: range) -> list[AbortedTransaction]:
-        """Return the aborted transactions in a restore source. Raises StorageError."""
 
     def prepare(self, replica: Replica, offset: int) -> bool:
         """See ``Reader.prepare``."""

@@ -11,6 +11,7 @@ from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
@@ -19,6 +20,10 @@ _PROBLEMS_MAX = 100
 _VERIFIED_BYTES = 2 * 1024 * 1024
 # A check may download a whole segment, so the pauses between failed checks grow to this factor.
 _BACKOFF_MAX = 32
+
+
+class LostObjectError(StorageError):
+    """The store responds, but an object of its current manifest is missing or corrupt."""
 
 
 class LostObject(Struct, frozen=True):

@@ -54,10 +54,10 @@ class Listing(Struct, frozen=True):
     ) -> AsyncIterator[Entry]:
         """Yield the entries that serve a range of offsets. ``where`` filters pages too."""
         bounds = max(start_offset, self.offsets.start), min(end_offset, self.offsets.stop)
-        for span in filter(where, between(self.spans, *bounds)):
-            entries: Sequence[Entry] = (
-                await self.page(span) if isinstance(span, PageRef) else [span]
-            )
+        for span in between(self.spans, *bounds):
+            if where is not None and not where(span):
+                continue
+            entries = await self.page(span) if isinstance(span, PageRef) else [span]
             for entry in between(entries, *bounds):
                 if where is None or where(entry):
                     yield entry

@@ -182,6 +182,13 @@ class ArchivedReads:
                 await self.problems.check(self._archive)
 
 
+def remote_reads(replicas: Replicas) -> ArchivedReads:
+    """Return the reads of a broker that has an archive or a restore source. Raises StorageError."""
+    reads = replicas.reader.remote()
+    assert isinstance(reads, ArchivedReads)
+    return reads
+
+
 def _span_name(log: Log) -> str:
     """Name a log's archived spans. After a trim or a truncation, the older ones are not found."""
     return f"archive/{log.key.folder_name}/{log.generation}/{log.start_offset}"
