@@ -5,8 +5,8 @@ from collections.abc import Iterable, Set
 from millstream_server.archive.garbage import GracePeriods, deletable, is_abandoned
 from millstream_server.archive.manifests.format import Head, PageRef
 from millstream_server.archive.manifests.names import HEAD
-from millstream_server.archive.store.errors import StoreError
-from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.set_aside import pinned_names
 
 # Garbage is deleted in batches, at most this many times per grace period.
