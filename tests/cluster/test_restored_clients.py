@@ -62,7 +62,16 @@ def test_running_clients_continue_where_the_restored_log_ends(tmp_path):
         }
         sdk = Consumer("events", **client, group_id="sdk", auto_offset_reset="earliest")
         consumers["sdk"] = stack.enter_context(sdk)
+        idempotent = confluent_kafka.Producer(
+            {
+                "bootstrap.servers": original.kafka_bootstrap,
+                "enable.idempotence": True,
+                "reconnect.backoff.max.ms": 200,
+            }
+        )
         for values in (OLD, LOST):
+            idempotent.produce("kafka", values[0])
+            assert idempotent.flush(60) == 0
             producer.send_many("events", values)
             read_until_all(consumers, values)
             for consumer in consumers.values():
@@ -86,6 +95,10 @@ def test_running_clients_continue_where_the_restored_log_ends(tmp_path):
 
         producer.send_and_wait("events", "last")
         read_until_all(consumers, [*NEW, b"last"])
+        idempotent.produce("kafka", b"last")
+        with pytest.raises(confluent_kafka.KafkaException, match="sequence"):
+            wait_until(lambda: idempotent.poll(0.05) < 0)
+        assert [*committed_values("kafka", **client).values()] == OLD[:1]
         with pytest.raises(ProducerFencedError):
             transactional.commit_transaction()
         assert committed_values("orders", **client) == {}

@@ -126,6 +126,8 @@ class Restorer:
             return False
         if not replica.log.has_evicted or self._is_done(key, source):
             return False
+        if key not in self._errors and any(other not in self._errors for other in self._unseeded):
+            return False  # Partitions that are still offline come first.
         history = History(self._replicas, replica, source, self._offload)
         async with self._copying:
             await history.copy_segment()

@@ -48,10 +48,11 @@ class LogSeed:
         self._files.make_directory(self._folder)
         self._start_offset, self.end_offset = history.start_offset, history.end_offset
         self._snapshot = snapshot
-        if history.start_offset < history.end_offset:
+        if has_history := history.start_offset < history.end_offset:
             write_evicted(self._files, self._folder, history)
-        # Even an empty snapshot is needed, to store the aborted transactions of the history.
-        ProducerSnapshots(self._files, self._folder).write(self.end_offset, snapshot)
+        # Prepending needs a snapshot, to which it adds the aborted transactions of the history.
+        if has_history or not snapshot.is_empty:
+            ProducerSnapshots(self._files, self._folder).write(self.end_offset, snapshot)
         self._roll()
 
     def _roll(self) -> None:
@@ -107,7 +108,6 @@ class LogSeed:
         self._files.sync_directory(self._directory.path)
         log = self._directory.create_log(*self._key, self._config)
         log.delete_before(self._start_offset)
-        self._directory.save_checkpoints()
         return log
 
     def discard(self) -> None:

@@ -81,6 +81,7 @@ def test_seeding_leaves_out_the_records_below_the_start_offset(original):
 
 def test_a_log_whose_folder_was_lost_is_not_seeded_again(original):
     target = seed(Appender(), original)
+    target.append(epoch=100)
     target.files.remove_tree(target.folder)
     assert not reopened(target).directory.is_new(original.log.key)
 
