@@ -13,8 +13,9 @@ from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRe
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.manifest import Entry
 from millstream_server.backup.loader import BackupLoader, Offload
-from millstream_server.broker.replicas.archive_access import LostObjectError
 from millstream_server.broker.replicas.archived.listing import Listing
+from millstream_server.broker.replicas.archived.reads import remote_reads
+from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
@@ -45,7 +46,7 @@ class History:
         self, replicas: Replicas, replica: Replica, source: RestoreSource, offload: Offload
     ) -> None:
         self._context = replicas.context
-        self._remote = replicas.reader.remote()
+        self._remote = remote_reads(replicas)
         self._replica, self._log = replica, replica.log
         self._source, self._offload = source, offload
         self._files = self._log.directory.files

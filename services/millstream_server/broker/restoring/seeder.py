@@ -14,7 +14,8 @@ from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.backup.format.chunks import batches_in
 from millstream_server.backup.format.manifest import Chunk, Manifest
 from millstream_server.backup.loader import BackupLoader, Offload
-from millstream_server.broker.replicas.archive_access import LostObjectError
+from millstream_server.broker.replicas.archived.reads import remote_reads
+from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.restoring.group_offsets import GroupOffsets
 from millstream_server.broker.restoring.space import claim_space
@@ -43,7 +44,7 @@ class Seeder:
         self._context = replicas.context
         self._topic, self._source, self._offload = topic, source, offload
         self._key = key = LogKey(source.topic_id, source.partition)
-        remote = replicas.reader.remote()
+        remote = remote_reads(replicas)
         self._frames = partial(remote.batches, key, log_append_time=config.log_append_time)
         self._loader = BackupLoader(remote.access.sources.store(source.url).objects)
         self._folder = PartitionFolder(source.root, "", source.source_topic_id, source.partition)
