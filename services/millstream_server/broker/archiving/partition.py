@@ -9,11 +9,11 @@ import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.format import CorruptManifestError
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.archiving.collecting import Collecting
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.erasing import Erasing
-from millstream_server.broker.archiving.led_manifest import LOST, LedManifest
+from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
 from millstream_server.broker.archiving.restoring import Restoring
 from millstream_server.broker.archiving.resuming import resume
