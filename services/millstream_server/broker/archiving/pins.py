@@ -8,7 +8,7 @@ from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, StoredObjec
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import LOST, MissingObjectError, StoreError
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import referenced_names
 from millstream_server.backup.loader import BackupLoader
@@ -136,5 +136,5 @@ def _unless_lost() -> Iterator[None]:
     try:
         yield
     except StoreError as error:
-        if error.cause not in (Cause.MISSING_OBJECT, Cause.CORRUPT):
+        if error.cause not in LOST:
             raise

@@ -67,8 +67,10 @@ class NextPoint:
                 if (topic, key.partition) not in result.problems
                 and backups[key] != self._committed.get(key)
             ]
-            image = (await ensure_published(context)).image
-            if not any(self._is_unpinned(image, key) for key in changed):
+            published = await ensure_published(context)
+            if not self.follows(published):
+                raise ServiceError(Reason.UNAVAILABLE, "the backup has changed during this round")
+            if not any(self._is_unpinned(published.image, key) for key in changed):
                 await commit_backup(self._cluster, self._commit(result, ref, backups.values()))
                 return result
         raise ServiceError(Reason.UNAVAILABLE, "the leaders of tiered partitions keep changing")

@@ -1,5 +1,7 @@
 """The status and the health findings of backups, restores and erasures."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -70,6 +72,13 @@ def test_only_the_error_of_a_current_replica_blocks_a_restore():
 
     assert reported_by(2)["RESTORE_FAILING"].text.endswith("(orders:1) is blocked: x is missing")
     assert reported_by(3).keys() == {"RESTORE_IN_PROGRESS"}
+
+
+def test_the_destinations_without_a_url_are_named():
+    destinations = {"pager": SimpleNamespace(url=""), "chat": SimpleNamespace(url="entered")}
+    image = replace(IMAGE, catalog=replace(IMAGE.catalog, destinations=destinations))
+    text = findings(BackupFacts(image, NOW_MS))["DESTINATION_URL_MISSING"].text
+    assert text.startswith("alerts cannot notify pager, because")
 
 
 @pytest.mark.parametrize(("minutes", "severity"), [(1, "OK"), (11, "WARNING")])
