@@ -86,10 +86,11 @@ def _commit(builder: ImageBuilder, commit: pb.BackupCommit) -> None:
     current = builder.backups.commit or pb.BackupCommit()
     if commit == current:
         return
+    # The caller would retry VERSION_CONFLICT until its timeout.
     if commit.archive_id != builder.archive.archive_id:
-        raise ServiceError(Reason.VERSION_CONFLICT, "the archive has been replaced")
+        raise ServiceError(Reason.NOT_LEADER, "the archive has been replaced")
     if not commit.previous_sequence == current.sequence < commit.sequence:
-        raise ServiceError(Reason.VERSION_CONFLICT, "another backup point has been committed")
+        raise ServiceError(Reason.NOT_LEADER, "another backup point has been committed")
     builder.backups = replace(builder.backups, commit=commit)
 
 

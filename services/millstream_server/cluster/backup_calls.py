@@ -14,7 +14,7 @@ _REPORTS_PER_REQUEST_MAX = 500
 
 
 async def commit_backup(plane: MetadataPlane, commit: pb.BackupCommit) -> None:
-    """Commit a point. Raises ServiceError VERSION_CONFLICT unless it follows the current one."""
+    """Commit a point. Raises ServiceError NOT_LEADER unless it follows the current one."""
     await _change(plane, pb.ChangeBackups(commit=commit))
 
 
