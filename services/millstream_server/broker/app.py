@@ -123,6 +123,7 @@ class BrokerApp:
         metrics: CollectorRegistry,
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
+        search_workers: Workers | None = None,
         archive_store: "ObjectStore | None" = None,
         dial: Dial = dial_plaintext,
     ) -> None:
@@ -163,7 +164,7 @@ class BrokerApp:
             let_threads_run if executor is None else lambda: None,
             clock,
         )
-        self._search_workers = Workers(config.search_workers)
+        self._search_workers = search_workers or Workers(config.search_workers)
         # A pool of their own, so that searches cannot starve ingestion.
         self._conversion_workers = WorkerPool(
             "conversion", conversion_worker.__name__, config.conversion_workers, niceness=0
