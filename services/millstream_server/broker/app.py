@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import structlog
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, Image
+from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ERASURES_TOPIC, Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.alerts.evaluator.context import AlertContext
@@ -426,7 +426,7 @@ class BrokerApp:
 
         self.replicas.erasures = self._erasing = Erasing(
             self.replicas,
-            appender=self.appender,
+            log=InternalLog(ERASURES_TOPIC, self.replicas, self.appender),
             routing=routing,
             peers=self._peers,
             random=self._random,

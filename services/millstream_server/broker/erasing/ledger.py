@@ -9,8 +9,8 @@ from millstream_metadata.image import ERASURES_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as metadata_pb
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
+from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.broker.erasing.context import ErasingContext
-from millstream_server.broker.internal_log import InternalLog
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.cluster.backup_calls import begin_erasure, ensure_erasures_topic
 from millstream_server.erasure.offsets import Erasure
@@ -23,7 +23,7 @@ _DECODED_S = 60.0
 class Ledger:
     """A record has no effect until the image refers to it. The methods raise ServiceError."""
 
-    def __init__(self, context: ErasingContext, log: InternalLog) -> None:
+    def __init__(self, context: ErasingContext, log: LocalLog) -> None:
         self._context = context
         self._broker = context.replicas.context
         self._log = log

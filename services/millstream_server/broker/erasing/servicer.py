@@ -10,14 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.delta import Delta
-from millstream_metadata.image import ERASURES_TOPIC
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.broker.erasing.context import ErasingContext
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
-from millstream_server.broker.internal_log import InternalLog
-from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import Erasure
 from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
@@ -49,7 +47,7 @@ class Erasing:
         self,
         replicas: Replicas,
         *,
-        appender: Appender,
+        log: LocalLog,
         routing: Routing,
         peers: Peers,
         random: Random,
@@ -58,7 +56,7 @@ class Erasing:
         create_wiper: Callable[[], "Wiper"],
     ) -> None:
         self._context = ErasingContext(replicas, routing, peers, random, self._serve)
-        self._log = InternalLog(ERASURES_TOPIC, replicas, appender)
+        self._log = log
         self._workers = workers
         self._evaluation = evaluation
         self._create_wiper = create_wiper
