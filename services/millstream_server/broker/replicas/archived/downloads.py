@@ -12,7 +12,7 @@ from functools import partial
 from msgspec import Struct
 
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.broker.replicas.archive_access import ArchiveAccess
+from millstream_server.broker.replicas.archived.access import ArchiveAccess
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments, OpenSegment
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica

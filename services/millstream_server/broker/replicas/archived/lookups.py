@@ -6,7 +6,7 @@ from functools import partial
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import Span
-from millstream_server.broker.replicas.archive_access import ArchiveAccess
+from millstream_server.broker.replicas.archived.access import ArchiveAccess
 from millstream_server.broker.replicas.archived.listing import not_archived
 from millstream_server.broker.replicas.archived.segments import ArchivedSegments
 from millstream_server.broker.replicas.context import BrokerContext

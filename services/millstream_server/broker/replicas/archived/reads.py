@@ -9,7 +9,7 @@ from operator import attrgetter
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.cache.folder import CacheFolder
-from millstream_server.broker.replicas.archive_access import ArchiveAccess
+from millstream_server.broker.replicas.archived.access import ArchiveAccess
 from millstream_server.broker.replicas.archived.downloads import Downloads
 from millstream_server.broker.replicas.archived.frames import beginning_at
 from millstream_server.broker.replicas.archived.lookups import ArchivedLookups

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.backup.format.chunks import decode_chunk
 from millstream_server.backup.format.manifest import Chunk, Entry, Gap
-from millstream_server.broker.replicas.archive_access import ArchiveAccess
+from millstream_server.broker.replicas.archived.access import ArchiveAccess
 from millstream_server.broker.replicas.archived.frames import empty_batches, selected
 from millstream_server.broker.replicas.archived.listing import Listing
 from millstream_server.broker.replicas.context import BrokerContext
