@@ -145,7 +145,7 @@ class BackedUpLog:
         entry = await self.log.copy_sealed(range(start, end), self.store, FOLDER, stem)
         await self.archive.commit(entry, start_offset=self.log.start)
 
-    async def copy(self, *, has_source=True):
+    async def copy(self, *, has_source=True, **options):
         self.log.capture()
         plan = CopyPlan(
             sequence=self.sequence + 1,
@@ -154,6 +154,7 @@ class BackedUpLog:
             erasures=self.erasures,
             archive=self.archive.pointer,
             limits=self.limits,
+            **options,
         )
         copier = Copier(self.loader, inline, self._random, local_rewriter(self.loader))
         self.backup = await copier.copy(FOLDER, self.backup, self.log if has_source else None, plan)

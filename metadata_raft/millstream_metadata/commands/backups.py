@@ -35,7 +35,10 @@ def apply_attach_sources(builder: ImageBuilder, command: pb.AttachSources) -> No
     for source in map(deepcopy, command.sources):
         if source.partition >= len(partitions):
             raise ServiceError(Reason.UNKNOWN_PARTITION, "a restore source has no partition")
+        stem = source.manifest.name
         source.MergeFrom(command.shared)
+        if suffix := command.shared.manifest.name:
+            source.manifest.name = stem + suffix
         source.topic_id, source.first_leader_epoch = topic_id, command.leader_epoch
         sources[topic_id, source.partition] = source
     _put_sources(builder, [], sources)
@@ -111,6 +114,9 @@ def _set_origin(builder: ImageBuilder, origin: pb.RestoreOrigin) -> None:
         builder.next_producer_id = max(builder.next_producer_id, origin.next_producer_id)
         _put_erasures(builder, map(deepcopy, origin.erasures))
         builder.retention = replace(builder.retention, remembered=dict(origin.retention))
+    else:  # The end offsets of many topics need several entries.
+        listed = {ends.topic_id for ends in origin.ends}
+        origin.ends.extend(e for e in builder.backups.origin.ends if e.topic_id not in listed)
     del origin.erasures[:]
     builder.backups = replace(builder.backups, origin=origin)
     builder.settle_retention()

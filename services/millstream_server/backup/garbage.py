@@ -10,9 +10,11 @@ from itertools import groupby
 
 from millstream_server.archive.manifests.format import ObjectRef, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import (
     POINT,
+    checkpoints_folder,
     is_backup_object,
     points_folder,
     published_folder,
@@ -28,7 +30,11 @@ def is_collectable(key: str, sequence: int) -> bool:
 
 
 async def referenced_names(
-    loader: BackupLoader, folder: PartitionFolder, manifests: Iterable[ObjectRef]
+    loader: BackupLoader,
+    folder: PartitionFolder,
+    manifests: Iterable[ObjectRef],
+    *,
+    skips_missing_pages: bool = False,
 ) -> set[str]:
     """Return the names of some manifests and of all their objects, including the archive's."""
     names: set[str] = set()
@@ -38,7 +44,12 @@ async def referenced_names(
             if not isinstance(span, PageRef):
                 names.update(ref.name for ref in span.objects)
             elif span.page.name not in names:
-                entries = await loader.page(folder, span)
+                try:
+                    entries = await loader.page(folder, span)
+                except MissingObjectError:
+                    if not skips_missing_pages:
+                        raise
+                    continue
                 names.add(span.page.name)
                 names.update(ref.name for entry in entries for ref in entry.objects)
     return names
@@ -69,6 +80,7 @@ async def find_garbage(
         for key in await _collectable(loader.store, path, max(live))
         if (stem := Stem.parse(key)) and stem.sequence not in live
     ]
+    garbage += await _collectable(loader.store, checkpoints_folder(root), max(live))
     manifests = [(at, each.manifest) for point in points for at, each in point.partitions(root)]
     by_path: defaultdict[str, list[tuple[PartitionFolder, ObjectRef]]] = defaultdict(list)
     for folder, manifest in (*manifests, *pinned):

@@ -1,5 +1,6 @@
 """Writes and finds backup points. The functions raise StoreError."""
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from random import Random
 from typing import NamedTuple
@@ -7,7 +8,7 @@ from typing import NamedTuple
 from millstream_server.archive.loader import decoding
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import Stem
-from millstream_server.archive.store.errors import MissingObjectError
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import POINT, new_stem, points_folder, published_folder
 from millstream_server.backup.format.point import Point, decode_point, encode_point
@@ -53,8 +54,18 @@ async def published_names(store: ObjectStore, root: str) -> list[str]:
 
 
 async def read_published(store: ObjectStore, root: str, name: str) -> Point:
-    """Return a published point."""
-    key = f"{published_folder(root)}/{name}"
+    """Return a published point, or its original if the published copy is corrupt."""
+    try:
+        return await read_point_at(store, f"{published_folder(root)}/{name}")
+    except StoreError as error:
+        if error.cause == Cause.CORRUPT:
+            with suppress(StoreError):
+                return await read_point_at(store, f"{points_folder(root)}/{name}")
+        raise
+
+
+async def read_point_at(store: ObjectStore, key: str) -> Point:
+    """Return the point with a key."""
     data = await store.get(key)
     with decoding(store, key):
         return decode_point(data)

@@ -1,7 +1,7 @@
 """Reads every object of a backup point, and checks it against its reference."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import contextmanager
 
 from msgspec import Struct, field
@@ -11,9 +11,8 @@ from millstream_server.archive.loader import decoding
 from millstream_server.archive.manifests.format import CorruptManifestError, ObjectRef, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.copying.objects import offsets_of
 from millstream_server.backup.format.chunks import verify_batches
-from millstream_server.backup.format.manifest import Chunk, Entry
+from millstream_server.backup.format.manifest import Chunk, Entry, offsets_of
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.loader import BackupLoader, Offload
 
@@ -23,10 +22,20 @@ _CONCURRENT_ENTRIES = 8
 class Problem(Struct, frozen=True):
     """A missing or corrupt object, and the records that depend on it."""
 
-    topic: str
-    partition: int
+    folder: PartitionFolder
+    name: str
     offsets: range
     message: str
+
+    @property
+    def key(self) -> str:
+        """The object's key."""
+        return self.folder.key(self.name)
+
+    def __str__(self) -> str:
+        first, last = self.offsets.start, max(self.offsets.start, self.offsets.stop - 1)
+        partition = f"{self.folder.topic}:{self.folder.partition}"
+        return f"{partition}, offsets {first} to {last}: {self.message}"
 
 
 class Verification(Struct):
@@ -42,12 +51,16 @@ async def verify(
     loader: BackupLoader,
     root: str,
     point: Point,
-    offload: Offload,
+    offload: Offload | None,
     progress: Callable[[int], object] = lambda _: None,
 ) -> Verification:
     """Check a point, and call ``progress`` with the bytes checked so far. Raises StoreError if the
-    store fails, because that says nothing about the backup."""
-    verifier = _Verifier(loader, offload, progress)
+    store fails, because that says nothing about the backup.
+
+    Without ``offload``, only manifests and pages are read, and other objects are checked by size.
+    """
+    sizes = {each.key: each.size async for each in loader.store.objects(f"{root}/data")}
+    verifier = _Verifier(loader, sizes, offload, progress)
     slots = asyncio.Semaphore(_CONCURRENT_ENTRIES)
     try:
         async with asyncio.TaskGroup() as tasks:
@@ -58,16 +71,23 @@ async def verify(
                     task.add_done_callback(lambda _: slots.release())
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None
-    verifier.result.problems.sort(key=lambda each: (each.topic, each.partition, each.offsets.start))
+    verifier.result.problems.sort(
+        key=lambda each: (each.folder.topic, each.folder.path, each.offsets.start)
+    )
     return verifier.result
 
 
 class _Verifier:
     def __init__(
-        self, loader: BackupLoader, offload: Offload, progress: Callable[[int], object]
+        self,
+        loader: BackupLoader,
+        sizes: Mapping[str, int],
+        offload: Offload | None,
+        progress: Callable[[int], object],
     ) -> None:
         self.result = Verification()
         self._loader = loader
+        self._sizes = sizes
         self._offload = offload
         self._progress = progress
 
@@ -78,6 +98,7 @@ class _Verifier:
         self.result.partition_count += 1
         spans: list[PageRef | Entry] = []
         with self._checking(folder, backup.manifest, range(backup.start_offset, backup.end_offset)):
+            await self._check_size(folder, backup.manifest)
             spans = (await self._loader.manifest(folder, backup.manifest)).spans
         for span in spans:
             if not isinstance(span, PageRef):
@@ -85,6 +106,7 @@ class _Verifier:
                 continue
             entries: list[Entry] = []
             with self._checking(folder, span.page, offsets_of(span)):
+                await self._check_size(folder, span.page)
                 entries += await self._loader.page(folder, span)
             for entry in entries:
                 yield entry
@@ -93,16 +115,25 @@ class _Verifier:
         """Check the objects of an entry."""
         for ref in entry.objects:
             with self._checking(folder, ref, offsets_of(entry)):
+                await self._check_size(folder, ref)
+                if self._offload is None:
+                    continue
                 if isinstance(entry, Chunk) and ref is entry.data:
-                    await self._check_chunk(folder, entry)
+                    await self._check_chunk(folder, entry, self._offload)
                 else:
                     async for _ in self._loader.content(folder, ref):
                         pass
 
-    async def _check_chunk(self, folder: PartitionFolder, chunk: Chunk) -> None:
-        frames = await self._loader.batches(folder, chunk, self._offload)
+    async def _check_size(self, folder: PartitionFolder, ref: ObjectRef) -> None:
+        key = folder.key(ref.name)
+        size = self._sizes.get(key) or await self._loader.store.size(key)  # A listing may lag.
+        if size != ref.size_bytes:
+            raise CorruptManifestError(f"it has {size} bytes instead of {ref.size_bytes}")
+
+    async def _check_chunk(self, folder: PartitionFolder, chunk: Chunk, offload: Offload) -> None:
+        frames = await self._loader.batches(folder, chunk, offload)
         try:
-            await self._offload(lambda: verify_batches(chunk, frames))
+            await offload(lambda: verify_batches(chunk, frames))
         except CorruptBatchError as error:
             raise CorruptManifestError(str(error)) from None
 
@@ -115,7 +146,7 @@ class _Verifier:
         except StoreError as error:
             if error.cause not in LOST:
                 raise
-            result.problems.append(Problem(folder.topic, folder.partition, offsets, str(error)))
+            result.problems.append(Problem(folder, ref.name, offsets, str(error)))
         else:
             result.object_count += 1
             result.size_bytes += ref.size_bytes

@@ -3,8 +3,10 @@
 isort:skip_file
 The calls with which `millstream backup` reads a cluster."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
@@ -61,19 +63,25 @@ class BeginBackupRequest(_message.Message):
 
     URL_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    LOST_KEYS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """Its URL, to which no node connects. Empty, or `archive.url`: respond when the continuous backup has all earlier records."""
     validate_only: _builtins.bool
     """True: only check the request."""
+    @_builtins.property
+    def lost_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The keys of the continuous backup's missing and corrupt objects, whose records must be copied again."""
+
     def __init__(
         self,
         *,
         url: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
+        lost_keys: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["url", b"url", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lost_keys", b"lost_keys", "url", b"url", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -101,7 +109,7 @@ class BeginBackupResponse(_message.Message):
     retention_ms: _builtins.int
     """The broker's `backup.retention.ms`."""
     cut_ms: _builtins.int
-    """For the continuous backup, the time of its cut, milliseconds since 1970 UTC."""
+    """The time of the continuous backup's cut, or of the last complete backup to this URL, milliseconds since 1970 UTC."""
     size_bytes: _builtins.int
     """For the continuous backup, the size of its objects."""
     stale_partition_count: _builtins.int

@@ -309,7 +309,7 @@ class RestoreOrigin(_message.Message):
 
     @_builtins.property
     def ends(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoredEnds]:
-        """The end offsets of the restored partitions, to which committed offsets are clamped."""
+        """The end offsets of the restored partitions, to which committed offsets are clamped. A change adds to them."""
 
     def __init__(
         self,
@@ -452,7 +452,7 @@ class AttachSources(_message.Message):
 
     @_builtins.property
     def shared(self) -> Global___RestoreSource:
-        """The fields that all sources have in common."""
+        """The fields that all sources have in common. The name of its manifest is appended to theirs."""
 
     def __init__(
         self,

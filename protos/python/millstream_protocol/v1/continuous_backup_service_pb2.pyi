@@ -92,12 +92,19 @@ class RunBackupRoundRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    LOST_KEYS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def lost_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The keys of missing and corrupt objects, whose records must be copied again."""
+
     def __init__(
         self,
+        *,
+        lost_keys: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lost_keys", b"lost_keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

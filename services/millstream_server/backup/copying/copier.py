@@ -11,15 +11,10 @@ from millstream_server.archive.manifests.format import ArchivedSegment, PageRef,
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import Draft
-from millstream_server.backup.copying.objects import (
-    LostEntriesError,
-    PartitionObjects,
-    offsets_of,
-    reading,
-)
+from millstream_server.backup.copying.objects import LostEntriesError, PartitionObjects, reading
 from millstream_server.backup.copying.plan import CopyPlan, joined_epochs
 from millstream_server.backup.copying.update import CompactedError, Update
-from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest
+from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest, offsets_of
 from millstream_server.backup.format.names import MANIFEST
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.loader import BackupLoader, Offload
@@ -53,7 +48,7 @@ class Copier:
         source: LogSource | None,
         plan: CopyPlan,
     ) -> PartitionBackup:
-        """Store a manifest that ends at the source's end offset, and return the reference to it.
+        """Store a manifest that ends at the source's end offset or after a step, and return it.
 
         Without a source, this only applies erasures and expiry to ``previous``. Entries that turn
         out to be lost are copied again. Raises StoreError, CorruptBatchError, and the errors of the
@@ -82,7 +77,7 @@ class Copier:
             try:
                 return await _Copy(objects, previous, old, plan).run(source, lost, self._rewrite)
             except LostEntriesError as error:
-                is_deleted = error.offsets.stop <= old.log_start_offset
+                is_deleted = plan.is_deleted or error.offsets.stop <= old.log_start_offset
                 if error.offsets in lost or not (source or is_deleted):
                     raise
                 _report_loss(folder, error)
@@ -117,21 +112,34 @@ class _Copy:
         self._archive_head = previous.archive_head if previous else ""
         self._recopied_ms = previous.recopied_ms if previous else None
         self._stale_since_ms = previous.stale_since_ms if previous else None
+        self._is_partial = False
 
     async def run(
         self, source: LogSource | None, lost: Sequence[range], rewrite: Rewrite
     ) -> PartitionBackup:
         for offsets in lost:
             await self._draft.remove(offsets)
+        if self._plan.lost:
+            unshared = {*self._old.unshared, *await self._draft.remove_lost(self._plan.lost)}
+            self._next = replace(self._next, unshared=tuple(sorted(unshared)))
         await self._erase(rewrite)
         if source is not None:
             await self._update(source)
         else:
             await self._expire(can_refill=False)
-            for gap in self._draft.missing(range(self._next.start_offset, self._next.end_offset)):
-                await self._draft.put(Gap(base_offset=gap.start, end_offset=gap.stop))
+            await self._add_gaps()
         await self._draft.write_pages(self._plan.limits)
         return await self._store(self._manifest())
+
+    async def _add_gaps(self) -> None:
+        """Replace the lost entries. Readers expect gaps only below the log start offset."""
+        manifest = self._next
+        if gaps := self._draft.missing(range(manifest.start_offset, manifest.end_offset)):
+            for gap in gaps:
+                await self._draft.put(Gap(base_offset=gap.start, end_offset=gap.stop))
+            await self._draft.settle(gaps[-1].start, manifest.open_transactions)
+            offset = max(manifest.log_start_offset, gaps[-1].stop)
+            self._next = replace(manifest, log_start_offset=offset)
 
     async def _erase(self, rewrite: Rewrite) -> None:
         objects, old = self._objects, self._old
@@ -168,9 +176,11 @@ class _Copy:
             archive.head != self._archive_head
             or self._draft.missing(range(start_offset, archive.end_offset))
         ):
-            is_shared = await update.share_archive(archive, start_offset)
+            is_shared = await update.share_archive(archive, start_offset, self._next.unshared)
             self._archive_head = archive.head if is_shared else ""
         await self._fill(update, source)
+        self._next = replace(self._next, end_offset=update.end_offset)
+        self._is_partial = update.end_offset < state.end_offset
         self._move_log_start(update.log_start_offset)
         await self._draft.merge_chunks(self._plan.limits)
 
@@ -224,8 +234,9 @@ class _Copy:
         return replace(manifest, pages=pages, epochs=epochs.entries, **asdict(EntryPage.of(spans)))
 
     async def _store(self, manifest: Manifest) -> PartitionBackup:
-        if self._previous and manifest == self._old:
-            ref = self._previous.manifest
+        previous = self._previous
+        if previous and manifest == self._old and previous.manifest.name not in self._plan.lost:
+            ref = previous.manifest
         else:
             ref = await self._objects.put(MANIFEST, encode(manifest))
         total, live_bytes = manifest.total, 0
@@ -250,4 +261,5 @@ class _Copy:
             recopied_ms=self._recopied_ms,
             live_bytes=live_bytes,
             stale_since_ms=self._stale_since_ms,
+            is_partial=self._is_partial,
         )

@@ -1,16 +1,17 @@
 """The entries of a manifest while they change. Only the pages at a change's edges are read."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
 
 from millstream_server.archive.loader import between
 from millstream_server.archive.manifests.format import PageRef, Span
-from millstream_server.backup.copying.objects import PartitionObjects, offsets_of
+from millstream_server.backup.copying.objects import PartitionObjects
 from millstream_server.backup.copying.plan import Limits, mergeable_count
-from millstream_server.backup.format.manifest import Chunk, Entry, Gap
+from millstream_server.backup.format.manifest import Chunk, Entry, Gap, OpenTransaction, offsets_of
 from millstream_server.backup.format.names import is_backup_object
+from millstream_server.storage.model.aborted import AbortedTransaction
 
 
 class Draft:
@@ -79,6 +80,33 @@ class Draft:
             bisect_right(self.spans, offsets.start, key=attrgetter("end_offset")),
             bisect_left(self.spans, offsets.stop, key=attrgetter("base_offset")),
         )
+
+    async def settle(self, end_offset: int, undecided: Iterable[OpenTransaction]) -> None:
+        """Make the chunks of deleted records independent of markers that the backup may lack."""
+        aborted = [
+            AbortedTransaction(*each, end_offset)
+            for each in undecided
+            if each.first_offset < end_offset
+        ]
+        async for entry in self.entries(range(end_offset)):
+            if isinstance(entry, Chunk) and entry.is_transactional:
+                await self.put(await self.objects.settle(entry, aborted))
+
+    async def remove_lost(self, names: frozenset[str]) -> list[tuple[int, int]]:
+        """Remove the pages and entries with any of these objects. Return the start and end offsets
+        of those that were shared with the archive."""
+        shared = []
+        for span in list(self.spans):
+            if isinstance(span, PageRef) and span.page.name in names:
+                found = {span.page.name: offsets_of(span)}
+            else:
+                entries = [entry async for entry in self.entries(offsets_of(span))]
+                found = {ref.name: offsets_of(each) for each in entries for ref in each.objects}
+            for name in sorted(names.intersection(found)):
+                await self.remove(offsets := found[name])
+                if not is_backup_object(name):
+                    shared.append((offsets.start, offsets.stop))
+        return shared
 
     async def merge_chunks(self, limits: Limits) -> None:
         """Merge the newest chunks if they are small."""

@@ -21,7 +21,7 @@ from millstream_server.archive.manifests.format import (
 from millstream_server.archive.manifests.names import ABORTED, PAGE, PartitionFolder, Stem
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.pieces import Piece, piece_of, settled
-from millstream_server.backup.format.manifest import Chunk, Entry, EntryPage
+from millstream_server.backup.format.manifest import Chunk, Entry, EntryPage, offsets_of
 from millstream_server.backup.format.names import CHUNK, new_stem
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.erasure.offsets import ErasedOffsets
@@ -35,11 +35,6 @@ class LostEntriesError(StoreError):
     def __init__(self, error: StoreError, offsets: range) -> None:
         super().__init__(error.cause, str(error))
         self.offsets = offsets
-
-
-def offsets_of(span: Span) -> range:
-    """Return the offsets that an entry or a page covers."""
-    return range(span.base_offset, span.end_offset)
 
 
 @contextmanager

@@ -40,6 +40,12 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
     erasures: Sequence[Erasure] = ()
     # The partition's manifest in the archive, if the backup has the archive's root.
     archive: ArchivePointer | None = None
+    # The names of the partition's objects that are known to be missing or corrupt.
+    lost: frozenset[str] = frozenset()
+    # True if the topic no longer exists, so that no later copy can replace lost entries.
+    is_deleted: bool = False
+    # A copy may return a partial result after it has added this many bytes of records.
+    step_bytes: int | None = None
     limits: Limits = Limits()
 
     def erased(self, folder: PartitionFolder, after: int = 0) -> ErasedOffsets:
@@ -58,6 +64,8 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
         self, folder: PartitionFolder, backup: PartitionBackup, state: LogState | None
     ) -> bool:
         """Return True if a manifest needs no change."""
+        if self.lost or backup.is_partial:
+            return False
         if self.has_expired(backup.trimmed_ms) or self.erased(folder, backup.erasure):
             return False
         if state is None:

@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, PageRef
 from millstream_server.backup.copying.draft import Draft
-from millstream_server.backup.copying.objects import LostEntriesError, offsets_of
-from millstream_server.backup.format.manifest import Entry
+from millstream_server.backup.copying.objects import LostEntriesError
+from millstream_server.backup.format.manifest import Entry, offsets_of
 
 
 async def share(draft: Draft, head: Head, is_usable: Callable[[range], bool]) -> None:

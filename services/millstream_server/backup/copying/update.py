@@ -1,6 +1,6 @@
 """Makes a draft agree with a captured log: truncates it, and adds the offsets that it lacks."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from millstream_metadata.archive import ArchivePointer
@@ -23,6 +23,10 @@ class CompactedError(Exception):
     or a marker that applies to an earlier entry."""
 
 
+class _StepEndedError(Exception):
+    """The draft has grown by a step, and covers consecutive offsets."""
+
+
 class Update:
     """Use in this order: ``truncate``, ``share_archive``, ``fill``."""
 
@@ -42,6 +46,11 @@ class Update:
         known_offset = min(old.log_start_offset, self.kept_offset)
         self.log_start_offset = min(max(state.log_start_offset, known_offset), state.end_offset)
         self._rejects_holes = False
+        # Below the cut if ``fill`` stopped early. Compaction may change a log between two steps.
+        self.end_offset = state.end_offset
+        self._step_bytes = None if state.is_compacted else plan.step_bytes
+        self._added_bytes = 0
+        self._last_gap_offset = 0
 
     async def truncate(self) -> None:
         """Remove the records that the log has lost, and the transactions that they decided."""
@@ -58,7 +67,9 @@ class Update:
         self.kept_offset = min(offset, max(first_offset, self.log_start_offset))
         await self._draft.remove(range(self.kept_offset, self._old.end_offset))
 
-    async def share_archive(self, pointer: ArchivePointer, start_offset: int) -> bool:
+    async def share_archive(
+        self, pointer: ArchivePointer, start_offset: int, unshared: Sequence[tuple[int, int]]
+    ) -> bool:
         """Refer to the archive's segments. Return False if a later copy may share more of them."""
         last_epoch = EpochHistory(self._state.epochs).epoch_of(pointer.end_offset - 1)
         if not pointer.segment_count or last_epoch not in (None, pointer.last_epoch):
@@ -69,7 +80,12 @@ class Update:
             if error.cause not in LOST:
                 raise
             return False  # The archiver reports this, and new records must still be backed up.
-        await share(self._draft, head, lambda at: at.start >= start_offset and self._is_final(at))
+
+        def is_usable(offsets: range) -> bool:
+            is_lost = any(start < offsets.stop and offsets.start < end for start, end in unshared)
+            return offsets.start >= start_offset and self._is_final(offsets) and not is_lost
+
+        await share(self._draft, head, is_usable)
         return self._is_final(range(head.start_offset, head.end_offset))
 
     def _is_final(self, offsets: range) -> bool:
@@ -80,9 +96,8 @@ class Update:
     async def fill(self, start_offset: int, *, is_compacted: bool) -> None:
         """Add all missing offsets. Raises CompactedError, after which ``recopy`` must follow."""
         self._rejects_holes = is_compacted and self.kept_offset > self.log_start_offset
-        gaps = []
-        for missing in self._draft.missing(range(start_offset, self._state.end_offset)):
-            gaps += await self._copy(missing)
+        with suppress(_StepEndedError):
+            await self._copy(range(start_offset, self._state.end_offset))
         undecided = list(self.open_transactions)
         first_offset = _first_offset(self._old.open_transactions, self.kept_offset)
         successor = await self._draft.entry_at(self.kept_offset)
@@ -94,31 +109,31 @@ class Update:
             async for entry in self._draft.entries(range(first_offset, self.kept_offset)):
                 if isinstance(entry, Chunk) and aborted:
                     await self._draft.put(await self._objects.with_aborted(entry, aborted))
-        if gaps:
-            await self._settle(range(first_offset, gaps[-1].base_offset), undecided)
+        await self._draft.settle(self._last_gap_offset, undecided)
 
     async def recopy(self, start_offset: int) -> None:
         """Replace all records from the log start offset on with those of the compacted log."""
         self.kept_offset = min(self.kept_offset, self.log_start_offset)
         await self._draft.remove(range(self.kept_offset, self._state.end_offset))
-        await self._settle(range(self.kept_offset), self._old.open_transactions)
+        await self._draft.settle(self.kept_offset, self._old.open_transactions)
         await self.fill(start_offset, is_compacted=True)
 
-    async def _settle(self, offsets: range, undecided: Iterable[OpenTransaction]) -> None:
-        """Make the chunks of deleted records independent of markers that the backup may lack."""
-        aborted = [AbortedTransaction(*each, offsets.stop) for each in undecided]
-        async for entry in self._draft.entries(offsets):
-            if isinstance(entry, Chunk) and entry.is_transactional:
-                await self._draft.put(await self._objects.settle(entry, aborted))
+    async def _add(self, entry: ArchivedSegment | Chunk) -> None:
+        await self._draft.put(entry)
+        self._added_bytes += entry.record_bytes
+        is_due = self._step_bytes is not None and self._added_bytes >= self._step_bytes
+        if is_due and entry is self._draft.spans[-1] and entry.end_offset > self.kept_offset:
+            self.end_offset = entry.end_offset
+            raise _StepEndedError
 
-    async def _copy(self, offsets: range) -> list[Gap]:
-        """Add consecutive missing offsets, and return the gaps among the new entries."""
-        gaps = []
+    async def _copy(self, offsets: range) -> None:
+        """Add the missing offsets within a range, in order."""
         while missing := self._draft.missing(offsets):
             start, end = missing[0].start, missing[0].stop
             if start < self.log_start_offset:
-                gaps.append(Gap(base_offset=start, end_offset=min(end, self.log_start_offset)))
-                await self._draft.put(gaps[-1])
+                end = min(end, self.log_start_offset)
+                await self._draft.put(Gap(base_offset=start, end_offset=end))
+                self._last_gap_offset = start
                 continue
             try:
                 await self._copy_records(start, end)
@@ -126,7 +141,6 @@ class Update:
                 if error.log_start_offset <= self.log_start_offset:
                     raise
                 self.log_start_offset = min(error.log_start_offset, self._state.end_offset)
-        return gaps
 
     async def _copy_records(self, start: int, end: int) -> None:
         for sealed in await self._source.sealed(start, end):
@@ -134,7 +148,7 @@ class Update:
                 await self._copy_batches(start, sealed.start)
                 start = sealed.start
                 if segment := await self._copy_sealed(sealed):
-                    await self._draft.put(segment)
+                    await self._add(segment)
                     start = sealed.stop
         await self._copy_batches(start, end)
 
@@ -148,7 +162,7 @@ class Update:
             next_offset = pieces[-1].span.end_offset
             aborted = await self._source.aborted(start, next_offset)
             decided = [each for each in aborted if each.marker_offset < self._state.end_offset]
-            await self._draft.put(await self._objects.write_chunk(pieces, decided))
+            await self._add(await self._objects.write_chunk(pieces, decided))
             start = next_offset
 
     async def _read(self, start: int, end: int) -> list[Piece]:

@@ -44,7 +44,7 @@ class Chunk(Span, frozen=True, kw_only=True):
 
 
 class Gap(Span, frozen=True, kw_only=True):
-    """Records that were deleted before any backup saw them. No transaction crosses its start."""
+    """Deleted records that the backup never saw, or has lost. No transaction crosses its start."""
 
     size_bytes: int = 0
     record_bytes: int = 0
@@ -108,6 +108,8 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
     erasure: int = 0
     # When the records below ``log_start_offset`` were deleted, ascending.
     trims: tuple[Trim, ...] = ()
+    # The start and end offsets at which the archive has lost objects, so that none may be shared.
+    unshared: tuple[tuple[int, int], ...] = ()
 
     @property
     def spans(self) -> list[PageRef | Entry]:
@@ -118,6 +120,11 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
     def total(self) -> Span:
         """The sizes and time bounds of all entries."""
         return total_of(self.spans, self.start_offset, self.end_offset)
+
+
+def offsets_of(span: Span) -> range:
+    """Return the offsets that an entry or a page covers."""
+    return range(span.base_offset, span.end_offset)
 
 
 def decode_manifest(data: bytes) -> Manifest:

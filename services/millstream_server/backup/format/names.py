@@ -6,6 +6,7 @@
         data/<topic id>/partition=<number>/<stem>.backup<suffix>    entries, pages and manifests
         backups/points/<stem>.backup.point.json                     points, committed or not
         backups/published/<stem>.backup.point.json                  copies of committed points
+        backups/checkpoints/<stem>.backup.point.json                the progress of long rounds
 
 The sequence number in a stem is that of the point for which the object is written.
 """
@@ -33,6 +34,11 @@ def is_backup_object(name: str) -> bool:
 def points_folder(root: str) -> str:
     """Return the folder of the points to which the metadata can refer."""
     return f"{root}/backups/points"
+
+
+def checkpoints_folder(root: str) -> str:
+    """Return the folder in which a round finds the progress of an interrupted one."""
+    return f"{root}/backups/checkpoints"
 
 
 def published_folder(root: str) -> str:

@@ -46,6 +46,8 @@ class PartitionBackup(Struct, frozen=True, kw_only=True, omit_defaults=True):
     live_bytes: int = 0
     # If the partition missed this point's cut, the time of the last cut that included it.
     stale_since_ms: int | None = None
+    # True if the copy stopped before the cut. It can be continued, but cannot enter a point.
+    is_partial: bool = False
 
 
 class TopicBackup(Struct, frozen=True, kw_only=True):

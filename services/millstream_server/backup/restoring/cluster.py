@@ -19,7 +19,7 @@ from millstream_server.backup.restoring.topics import (
     retention_changes,
 )
 
-_Change = TypeVar("_Change", ChangeCatalog, ChangeSecurity)
+_Change = TypeVar("_Change", ChangeCatalog, ChangeSecurity, pb.RestoreOrigin)
 # Far below the size limit of a Raft entry.
 _PIECE_BYTES = 256 * 1024
 _UNITS_MS = {LOG_RETENTION_MS: 1, OFFSETS_RETENTION_MINUTES: 60_000}
@@ -49,6 +49,14 @@ class ClusterImport:
         """Yield the writes in order. After a failure, all of them can be executed again."""
         request, origin = controller_pb.ExecuteRequest, self._origin(image)
         yield request(change_backups=pb.ChangeBackups(origin=origin))
+        del origin.erasures[:]
+        ends = [
+            pb.RestoredEnds(topic_id=topic_id, end_offsets=self._end_offsets(topic))
+            for topic_id, topic in self.original.topics.items()
+        ]
+        for piece in _pieces(pb.RestoreOrigin(ends=ends)):
+            piece.MergeFrom(origin)
+            yield request(change_backups=pb.ChangeBackups(origin=piece))
         for security in _pieces(snapshot_of(self.original.security)):
             yield request(alter_security=controller_pb.AlterSecurity(change=security))
         # Coordinators drop the offsets of unknown topics, so the internal topics come last.
@@ -107,10 +115,6 @@ class ClusterImport:
             next_producer_id=self.original.next_producer_id,
             retention=self._retention(),
             erasures=self._erasures(image),
-            ends=[
-                pb.RestoredEnds(topic_id=topic_id, end_offsets=self._end_offsets(topic))
-                for topic_id, topic in self.original.topics.items()
-            ],
         )
 
     def _end_offsets(self, topic: TopicState) -> list[int]:

@@ -95,5 +95,5 @@ async def gaps_of(loader: BackupLoader, root: str, backup: TopicBackup) -> Async
                 if isinstance(entry, Gap):
                     yield (
                         f"partition {item.partition} lacks the offsets {entry.base_offset} to "
-                        f"{entry.end_offset - 1}, which were deleted before a backup saw them"
+                        f"{entry.end_offset - 1}, which the backup never saw or has lost"
                     )

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import CorruptImageError, decode_image
@@ -12,6 +12,8 @@ from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
+from millstream_server.archive.manifests.names import BACKUP
+from millstream_server.backup.format.names import MANIFEST
 from millstream_server.backup.format.point import Point, TopicBackup
 from millstream_server.runtime.text.quantities import counted
 
@@ -79,6 +81,10 @@ def creation_of(
     partitions = backup.partitions if backup else ()
     epochs = [partition.leader_epoch for partition in topic.partitions]
     epochs += [partition.last_epoch for partition in partitions]
+    # With their full names, the manifests of 10,000 partitions may not fit into a Raft entry.
+    suffix = f"{BACKUP}{MANIFEST}"
+    if not all(partition.manifest.name.endswith(suffix) for partition in partitions):
+        suffix = ""
     attachment = pb.AttachSources(
         topic_id=topic.topic_id,
         leader_epoch=max(epochs) + LEADER_EPOCH_STEP,
@@ -87,13 +93,17 @@ def creation_of(
             root=restore.root,
             source_topic_id=topic.topic_id,
             time_ms=restore.time_ms,
+            manifest=pb.StoredObject(name=suffix),
         ),
     )
     for partition in partitions:
         if partition.end_offset:
+            manifest = replace(
+                partition.manifest, name=partition.manifest.name.removesuffix(suffix)
+            )
             attachment.sources.add(
                 partition=partition.partition,
-                manifest=pb.StoredObject(**asdict(partition.manifest)),
+                manifest=pb.StoredObject(**asdict(manifest)),
                 start_offset=(
                     partition.start_offset if includes_trimmed else partition.log_start_offset
                 ),

@@ -1,6 +1,6 @@
 """Calls `BackupService` with a client's connections and credentials."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -30,9 +30,11 @@ class BackupClient:
         """The client should retry only a few times, because a round must find the new leaders."""
         self._client = client
 
-    async def begin(self, url: str, *, validate_only: bool = False) -> pb.BeginBackupResponse:
+    async def begin(
+        self, url: str, *, validate_only: bool = False, lost_keys: Sequence[str] = ()
+    ) -> pb.BeginBackupResponse:
         """Begin a separate backup, or wait for a round of the continuous one."""
-        request = pb.BeginBackupRequest(url=url, validate_only=validate_only)
+        request = pb.BeginBackupRequest(url=url, validate_only=validate_only, lost_keys=lost_keys)
         response: pb.BeginBackupResponse = await self._call(request, timeout_ms=LONG_CALL_MS)
         return response
 

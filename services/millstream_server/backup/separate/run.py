@@ -6,6 +6,8 @@ from contextlib import suppress
 from random import Random
 from typing import NamedTuple
 
+import structlog
+
 from millstream.record import CorruptBatchError
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
@@ -18,14 +20,18 @@ from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.garbage import delete_all, find_garbage
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import publish_point, write_point
+from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Round
 from millstream_server.backup.separate.client import BackupClient
 from millstream_server.backup.separate.remote_log import RemoteLog
+from millstream_server.backup.separate.rollbacks import has_diverged
 from millstream_server.backup.separate.tickets import Ticket
+from millstream_server.backup.verification import Problem, verify
 from millstream_server.erasure.offsets import Erasure
 from millstream_server.storage.model.log_key import LogKey
 
+_log = structlog.get_logger()
 _CONCURRENT_PARTITIONS = 6
 
 
@@ -34,6 +40,8 @@ class Outcome(NamedTuple):
 
     point: Point
     problems: Mapping[tuple[str, int], str]
+    # The missing and corrupt objects of the previous point.
+    lost: Sequence[Problem]
 
 
 class SeparateBackup:
@@ -56,35 +64,54 @@ class SeparateBackup:
         self._copier = Copier(self._loader, asyncio.to_thread, random, rewrite)
         self._ticket = Ticket(store, destination.root, random)
         self._erasures: Sequence[Erasure] = ()
+        # True if the cluster has a record of the previous point, so that it was not rolled back.
+        self._is_known = False
+        self._copied: set[LogKey] = set()
 
-    async def run(self) -> Outcome:
-        """Publish a new point, and delete the garbage. Raises ServiceError and StoreError."""
+    async def run(self, corrupt: Sequence[Problem] = ()) -> Outcome:
+        """Publish a new point without missing or ``corrupt`` objects, and delete the garbage.
+        Raises ServiceError and StoreError."""
         store, ticket = self._store, self._ticket
         previous = await ticket.take()
-        retention_ms = self._destination.retention_ms
+        lost = {problem.key: problem for problem in corrupt}
+        if previous:
+            self._is_known = previous.cut_ms == self._destination.cut_ms
+            listed = await verify(self._loader, self._root, previous, None)
+            lost |= {problem.key: problem for problem in listed.problems}
         work = Round(
-            self._client, self._copy, previous, sequence=ticket.sequence, retention_ms=retention_ms
+            self._client,
+            self._copy,
+            previous,
+            sequence=ticket.sequence,
+            retention_ms=self._destination.retention_ms,
+            checkpoints=Checkpoints(
+                self._loader, self._root, previous, ticket.sequence, self._random
+            ),
         )
         try:
-            point, cut, problems = await work.run()
+            point, cut, problems = await work.run(lost)
         except StoreError:
             if (later := await ticket.later_point()) is None:
                 raise
-            return await self._yield_to(later)
+            return await self._yield_to(later, corrupt)
         if later := await ticket.later_point():
-            return await self._yield_to(later)
+            return await self._yield_to(later, corrupt)
         ref = await write_point(store, self._root, point, self._random)
         await publish_point(store, self._root, ref, point)
         # A restore may still be reading the previous point. But erased records must go at once.
         if previous and any(old.erasure < cut.erasure for _, old in previous.partitions("")):
             previous = None
         is_clean = await self._collect(previous) == point
-        await self._client.finish(self._destination.url, cut.cut_ms, cut.erasure if is_clean else 0)
-        return Outcome(point, problems)
+        # The reported age of a backup keeps growing while it misses a partition.
+        complete_ms = 0 if problems else cut.cut_ms
+        await self._client.finish(
+            self._destination.url, complete_ms, cut.erasure if is_clean else 0
+        )
+        return Outcome(point, problems, list(lost.values()))
 
-    async def _yield_to(self, later: Point) -> Outcome:
+    async def _yield_to(self, later: Point, corrupt: Sequence[Problem]) -> Outcome:
         await self._collect(None)
-        return Outcome(later, {})
+        return Outcome(later, {}, corrupt)
 
     async def _collect(self, kept: Point | None) -> Point | None:
         """Delete what neither the newest point nor ``kept`` needs, and return the newest point.
@@ -137,8 +164,22 @@ class SeparateBackup:
         try:
             if task.leader_id is not None:
                 source = await RemoteLog.open(self._client, task.leader_id, cut.cut_id, task.key)
-            return await self._copier.copy(folder, task.previous, source, plan)
+            previous = await self._previous_of(task, source) if source else task.previous
+            backup = await self._copier.copy(folder, previous, source, task.plan(plan))
         except ServiceError as error:
             return error.message
         except CorruptBatchError as error:
             return f"a batch is corrupt: {error}"
+        self._copied.add(task.key)
+        return backup
+
+    async def _previous_of(self, task: CopyTask, source: RemoteLog) -> PartitionBackup | None:
+        is_trusted = self._is_known or task.key in self._copied
+        if is_trusted or not task.previous or not await has_diverged(task.previous, source):
+            return task.previous
+        _log.warning(
+            "the log may have been rolled back, so it is copied again",
+            topic=task.topic,
+            partition=task.key.partition,
+        )
+        return None

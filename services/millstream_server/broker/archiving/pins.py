@@ -70,7 +70,9 @@ class Pins:
         names: set[str] = set()
         for manifest in dict.fromkeys(manifests):
             with suppress(MissingObjectError):  # A lost manifest must not stop deletions for good.
-                names |= await referenced_names(self.loader, folder, [manifest])
+                names |= await referenced_names(
+                    self.loader, folder, [manifest], skips_missing_pages=True
+                )
         for pointer in pointers:
             head = await self._archive.manifests.head(folder, pointer)
             names.update((head.name, *(page.page.name for page in head.pages)))

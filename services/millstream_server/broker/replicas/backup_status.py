@@ -16,4 +16,4 @@ class BackupProgress:
         # Since when this process has expected backups, by the wall clock. None if it expects none.
         self.expected_since_ms: int | None = None
         # ``Driver.run_now``, if the broker has an archive.
-        self.run_now: Callable[[], Awaitable[None]] | None = None
+        self.run_now: Callable[[Sequence[str]], Awaitable[None]] | None = None

@@ -27,9 +27,10 @@ from millstream_server.backup.points import (
     find_backup,
     newest_point,
 )
+from millstream_server.backup.repairs import Repairs, repairs_in
 from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
 from millstream_server.backup.separate.run import SeparateBackup
-from millstream_server.backup.verification import Verification, verify
+from millstream_server.backup.verification import Problem, Verification, verify
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
@@ -41,6 +42,8 @@ _MIB = 1024 * 1024
 _RETRIES = 2
 _PROGRESS_S = 0.25
 _VERIFICATIONS_MAX = 3
+# More keys may not fit into a request.
+_REPAIRS_PER_ROUND = 10_000
 
 
 @dataclass(frozen=True)
@@ -55,22 +58,25 @@ class BackupResult:
     # Only the brokers know these for the continuous backup.
     uploaded_bytes: int | None = None
     problems: list[str] = field(default_factory=list)
+    repairs: Repairs = field(default_factory=Repairs)
 
 
-def back_up(invocation: Invocation, url: str) -> BackupResult:
+def back_up(invocation: Invocation, url: str, *, repair: bool) -> BackupResult:
     """Bring a backup up to date, unless this is a dry run."""
     if not structlog.is_configured():  # The copier's warnings would go to stdout.
         configure_logging("console", "warning")
     config = replace(invocation.client_config(), request_timeout_ms=LONG_CALL_MS, retries=_RETRIES)
     try:
-        return asyncio.run(_back_up(invocation, config, url))
+        return asyncio.run(_back_up(invocation, config, url, repair=repair))
     except ServiceError as error:
         if isinstance(error.__cause__, MillstreamError):
             raise error.__cause__ from None
         raise CommandError(f"{error.message}; see `millstream health`") from error
 
 
-async def _back_up(invocation: Invocation, config: ClientConfig, url: str) -> BackupResult:
+async def _back_up(
+    invocation: Invocation, config: ClientConfig, url: str, *, repair: bool
+) -> BackupResult:
     connections = AsyncClient(config)
     await connections.start()
     try:
@@ -81,14 +87,44 @@ async def _back_up(invocation: Invocation, config: ClientConfig, url: str) -> Ba
             async with _opened(url) as store:
                 # The cluster remembers the URL, so a mistake must show first.
                 await store.folders("")
-                return await _copy(invocation.output, client, await client.begin(url), store)
+                begun = await client.begin(url)
+                corrupt = await _problems(invocation.output, store, begun.root) if repair else []
+                return await _copy(invocation.output, client, begun, store, corrupt)
+        repairs = Repairs()
         if not invocation.dry_run:
+            if repair:
+                repairs = await _repair_continuous(invocation.output, client, begun)
             begun = await client.begin(url)
         return BackupResult(
-            begun.url, begun.root, begun.cut_ms, begun.size_bytes, begun.stale_partition_count
+            begun.url,
+            begun.root,
+            begun.cut_ms,
+            begun.size_bytes,
+            begun.stale_partition_count,
+            repairs=repairs,
         )
     finally:
         await connections.close()
+
+
+async def _problems(output: Output, store: ObjectStore, root: str) -> list[Problem]:
+    if (point := await newest_point(store, root)) is None:
+        return []
+    return (await _verify_from(output, store, FoundBackup(root, point)))[1].problems
+
+
+async def _repair_continuous(
+    output: Output, client: BackupClient, begun: pb.BeginBackupResponse
+) -> Repairs:
+    """The command reads the backup, so that the brokers' rounds continue meanwhile."""
+    async with _opened(begun.url) as store:
+        problems = await _problems(output, store, begun.root)
+        keys = [problem.key for problem in problems]
+        for first in range(0, len(keys), _REPAIRS_PER_ROUND):
+            await client.begin("", lost_keys=keys[first : first + _REPAIRS_PER_ROUND])
+        return await repairs_in(
+            BackupLoader(store), *await find_backup(store, begun.root), problems
+        )
 
 
 def _create_folder(url: str) -> None:
@@ -99,7 +135,11 @@ def _create_folder(url: str) -> None:
 
 
 async def _copy(
-    output: Output, client: BackupClient, begun: pb.BeginBackupResponse, store: ObjectStore
+    output: Output,
+    client: BackupClient,
+    begun: pb.BeginBackupResponse,
+    store: ObjectStore,
+    corrupt: list[Problem],
 ) -> BackupResult:
     async def show_progress() -> None:
         with output.progress("Backing up", None, "MiB") as progress:
@@ -110,7 +150,7 @@ async def _copy(
     showing = asyncio.create_task(show_progress())
     try:
         backup = SeparateBackup(client, begun, store, Random(), local_rewriter(BackupLoader(store)))
-        point, problems = await backup.run()
+        point, problems, lost = await backup.run(corrupt)
     finally:
         showing.cancel()
     return BackupResult(
@@ -121,6 +161,7 @@ async def _copy(
         len(stale_partitions(point)),
         store.counters.uploaded_bytes,
         [f"{topic}:{number}: {text}" for (topic, number), text in sorted(problems.items())],
+        await repairs_in(BackupLoader(store), begun.root, point, lost),
     )
 
 
@@ -131,16 +172,21 @@ def verify_backup(output: Output, url: str, choice: str) -> tuple[FoundBackup, V
 
 async def _verify_newest(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
     async with _opened(url) as store:
-        found = await find_backup(store, choice)
+        return await _verify_from(output, store, await find_backup(store, choice))
+
+
+async def _verify_from(
+    output: Output, store: ObjectStore, found: FoundBackup
+) -> tuple[FoundBackup, Verification]:
+    result = await _verify(output, store, found)
+    for _ in range(_VERIFICATIONS_MAX - 1):
+        # A running backup may have deleted objects that it has replaced.
+        newest = await newest_point(store, found.root) if result.problems else None
+        if newest is None or newest == found.point:
+            break
+        found = found._replace(point=newest)
         result = await _verify(output, store, found)
-        for _ in range(_VERIFICATIONS_MAX - 1):
-            # A running backup may have deleted objects that it has replaced.
-            newest = await newest_point(store, found.root) if result.problems else None
-            if newest is None or newest == found.point:
-                break
-            found = found._replace(point=newest)
-            result = await _verify(output, store, found)
-        return found, result
+    return found, result
 
 
 async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Verification:

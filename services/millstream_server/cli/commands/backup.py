@@ -23,12 +23,17 @@ def create(
             help="A folder on this machine, or a bucket. The default is the cluster's archive.",
         ),
     ] = "",
+    repair: Annotated[
+        bool,
+        typer.Option("--repair", help="Read the whole backup first, and replace corrupt objects."),
+    ] = False,
 ) -> None:
     """Back up the running cluster.
 
     The backup has all topics, committed offsets, users and rules. Another backup to the same URL
-    uploads only what is new. The command writes the objects itself, with the credentials and
-    `$AWS_ENDPOINT_URL` of its environment. The exit code is 1 if a partition could not be copied.
+    uploads only what is new or missing, also after an interruption. The command writes the objects
+    itself, with the credentials and `$AWS_ENDPOINT_URL` of its environment. The exit code is 1 if
+    a partition could not be copied or repaired.
 
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs
@@ -36,11 +41,13 @@ def create(
     url = url and checked_url(url)
     from millstream_server.cli.admin.backups import back_up
 
-    output, result = invocation.output, back_up(invocation, url)
+    output, result = invocation.output, back_up(invocation, url, repair=repair)
     if invocation.dry_run:
         output.note(f"would back up the cluster to {result.url}")
         return
-    uploaded = result.uploaded_bytes
+    uploaded, repairs = result.uploaded_bytes, result.repairs
+    lost = [f"lost {problem}" for problem in repairs.lost]
+    problems = [*lost, *result.problems, *map(str, repairs.remaining)]
     output.note(
         f"backed up the cluster to {result.url} as of {format_timestamp(result.time_ms)}: "
         f"{format_size(result.size_bytes)} of records"
@@ -54,14 +61,27 @@ def create(
             "sizeBytes": result.size_bytes,
             "uploadedBytes": uploaded,
             "stalePartitionCount": result.stale_partition_count,
-            "problems": result.problems,
+            "repairedObjectCount": len(repairs.repaired),
+            "problems": problems,
         }
     )
-    _warn(invocation, result.problems)
+    if count := len(repairs.repaired):
+        output.warn(f"replaced {counted(count, 'missing or corrupt object')}")
+    _warn(invocation, problems)
+    if count := len(repairs.remaining):
+        raise CommandError(
+            f"the cluster could not replace {counted(count, 'missing or corrupt object')}; see "
+            "`millstream health` and repair again, or restore the objects from another copy"
+        )
     if count := result.stale_partition_count:
         raise CommandError(
             f"the backup lacks the newest records of {counted(count, 'partition')}; "
             "see `millstream health`, and then back up again"
+        )
+    if lost:
+        raise CommandError(
+            "the backup has lost records that the cluster no longer has, so only another backup "
+            "can restore them; all other records are backed up"
         )
 
 
@@ -85,11 +105,7 @@ def verify(
     output = invocation.output
     (root, point), result = verify_backup(output, url, backup)
     stale = stale_partitions(point)
-    problems = [
-        f"{problem.topic}:{problem.partition}, offsets {problem.offsets.start} to "
-        f"{max(problem.offsets.start, problem.offsets.stop - 1)}: {problem.message}"
-        for problem in result.problems
-    ]
+    problems = list(map(str, result.problems))
     output.show(
         {
             "url": url,
@@ -105,8 +121,8 @@ def verify(
     _warn(invocation, problems + stale)
     if problems:
         raise CommandError(
-            f"the backup has {counted(len(problems), 'missing or corrupt object')}; restore the "
-            "objects from another copy, or back up to a new URL"
+            f"the backup has {counted(len(problems), 'missing or corrupt object')}; run "
+            f"`millstream backup {url} --repair`, or restore the objects from another copy"
         )
     output.note(
         f"the backup of {format_timestamp(point.cut_ms)} is intact: "

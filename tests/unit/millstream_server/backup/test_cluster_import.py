@@ -1,15 +1,18 @@
 """The metadata writes that import a backup point."""
 
 from itertools import islice
+from random import Random
 
 import pytest
 
+from millstream_metadata.decisions.decide import decide
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.export import export_metadata
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from millstream_raft.consensus import ENTRY_BYTES_MAX
 from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.backup.format.names import MANIFEST, new_stem
 from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
 from millstream_server.backup.restoring.cluster import ClusterImport
 from millstream_server.backup.restoring.topics import LEADER_EPOCH_STEP, Restore
@@ -42,11 +45,11 @@ def original(*commands):
     )
 
 
-def plan_of(image, age_ms=0):
+def plan_of(image, age_ms=0, backups=()):
     offsets = {"start_offset": 0, "log_start_offset": 1, "end_offset": 2}
     backup = PartitionBackup(partition=0, manifest=ObjectRef("m", 1, 1), erasure=1, **offsets)
     topics = tuple(
-        TopicBackup(name=topic.name, topic_id=topic_id.hex(), partitions=(backup,))
+        TopicBackup(name=topic.name, topic_id=topic_id.hex(), partitions=backups or (backup,))
         for topic_id, topic in image.topics.items()
     )
     metadata = export_metadata(image)
@@ -57,12 +60,13 @@ def plan_of(image, age_ms=0):
 def imported(plan, image=None, steps=None):
     image = image or empty()
     for request in islice(plan.requests(image), steps):
-        assert request.ByteSize() < ENTRY_BYTES_MAX
+        commands = decide(image, request, topic_id=bytes(16), defaults=RESTORES).commands
+        assert sum(command.ByteSize() for command in commands) < 0.9 * ENTRY_BYTES_MAX
         image, _ = execute(image, request, defaults=RESTORES)
     return image
 
 
-@pytest.mark.parametrize("steps", range(6))
+@pytest.mark.parametrize("steps", range(7))
 def test_an_interrupted_import_admits_no_other_topic_and_can_be_resumed(steps):
     plan = plan_of(original())
     partial = imported(plan, steps=steps)
@@ -101,3 +105,30 @@ def test_more_users_than_fit_into_one_entry_are_imported():
     users = [{"user": f"u{n}", "mechanism": 1, "salt": bytes(1000)} for n in range(1500)]
     image = original(images.command(change_security={"credentials": users}))
     assert imported(plan_of(image)).security == image.security
+
+
+def test_the_largest_topic_with_five_replicas_fits_into_one_entry():
+    node_ids, count, big = list(range(1001, 1006)), RESTORES.topic_partition_count_max, 10**12
+    topic = {"name": "wide", "topic_id": ORDERS, "min_isr": 1, "flush_mode": "fsync"}
+    topic["assignments"] = [{"replica_ids": node_ids}] * count
+    image = images.image_with(*node_ids)
+    image = images.after(image, images.raise_version(image))
+    sizes = dict.fromkeys(("start_offset", "log_start_offset", "end_offset", "size_bytes"), big)
+    names = [f"{new_stem(1, Random(number))}{MANIFEST}" for number in range(count)]
+    backups = tuple(
+        PartitionBackup(partition=number, manifest=ObjectRef(name, 50_000, 1), **sizes)
+        for number, name in enumerate(names)
+    )
+    plan = plan_of(images.after(image, images.command(add_topic=topic)), backups=backups)
+    assert [each.manifest.name for each in imported(plan, image).backups.sources.values()] == names
+
+
+def test_the_end_offsets_of_many_topics_are_imported_in_several_entries(monkeypatch):
+    monkeypatch.setattr("millstream_server.backup.restoring.cluster._PIECE_BYTES", 1)
+    plan = plan_of(original())
+    assert max(len(each.change_backups.origin.ends) for each in plan.requests(empty())) == 1
+    ends = imported(plan, imported(plan, steps=3)).backups.origin.ends
+    assert sorted((each.topic_id, *each.end_offsets) for each in ends) == [
+        (ORDERS, 2),
+        (ERASURES, 2),
+    ]

@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
@@ -12,7 +13,7 @@ from millstream_server.backup.format.manifest import Chunk, Gap
 from millstream_server.backup.garbage import delete_all, find_garbage
 from millstream_server.backup.verification import verify
 from millstream_server.storage.batches.compacted_batches import BatchCompactor
-from tests.fakes.backed_up_log import RETENTION_MS, BackedUpLog, inline
+from tests.fakes.backed_up_log import RETENTION_MS, SMALL, BackedUpLog, inline
 from tests.fakes.manifests import FOLDER
 from tests.fakes.sealed_files import random_batches, replayed, rows_in
 
@@ -275,6 +276,24 @@ async def test_backup_matches_a_randomly_changing_log_after_every_collection(wor
         assert {item for item in expected if item[0] >= world.log.start} <= restored
         assert restored <= expected
     assert (await verify(world.loader, FOLDER.root, world.point, inline)).problems == []
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_copy_in_steps_matches_a_log_that_changes_between_the_steps(seed):
+    world, random, erased = BackedUpLog(replace(SMALL, chunk_bytes=200)), Random(seed), set()
+    partial_count = 0
+    for _ in range(25):
+        for _ in range(random.randrange(12)):
+            world.log.kept_count = len(world.log.batches)
+            world.log.copied_epoch = world.log.batches.epoch
+            await change(world, random, erased)
+        await world.copy(step_bytes=1)
+        partial_count += world.backup.is_partial
+    await world.copy()
+    expected = {item for item in world.log.committed().items() if item[1] not in erased}
+    restored = set((await world.restored()).items())
+    assert {item for item in expected if item[0] >= world.log.start} <= restored <= expected
+    assert partial_count
 
 
 async def test_long_history_costs_few_requests_per_copy(world):

@@ -54,6 +54,7 @@ async def test_corrupt_point_is_rejected_without_affecting_other_backups(world):
     await publish(world)
     [key] = [key for key in world.bucket.objects if "/published/" in key]
     world.bucket.put(key, world.bucket.get(key).replace(b"logs", b"legs"))
+    await delete_all(world.store, [key for key in world.bucket.objects if "/points/" in key])
     with pytest.raises(StoreError, match="checksum"):
         await points.find_backup(world.store)
     await publish(world, "other/1")

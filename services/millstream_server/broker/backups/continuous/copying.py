@@ -74,6 +74,7 @@ class Copying:
     async def _copy(
         self, cut_id: bytes, folder: PartitionFolder, task: CopyTask, plan: CopyPlan
     ) -> PartitionBackup:
+        plan = task.plan(plan)
         if task.leader_id is None:
             return await self._copier.copy(folder, task.previous, None, plan)
         source, pins = self._captures.source(cut_id, task.key), self._context.pins

@@ -1,7 +1,7 @@
 """Decides when the continuous backup takes a point, finishes an erasure and collects garbage."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
@@ -41,6 +41,8 @@ class Driver:
         self._interval_ms = context.config.backup_interval_ms
         # The callers that wait for the next round, each for its failure or None.
         self._requests: list[asyncio.Future[ServiceError | None]] = []
+        # The objects that the next round replaces. A failed repair must not fail later rounds.
+        self._lost_keys: list[str] = []
         self._is_requested = asyncio.Event()
         # The newest commit, and when its successor is due by the monotonic clock.
         self._seen: BackupCommit | None = None
@@ -54,16 +56,17 @@ class Driver:
         self._skipped = ""
         self._progress.deleted_topics = ()
 
-    async def run_now(self) -> None:
+    async def run_now(self, lost_keys: Sequence[str] = ()) -> None:
         """Return once a point that was cut after this call is published. Raises ServiceError."""
         driver_id = self._context.maintainer_id
         if driver_id is None or driver_id == self._context.broker.node_id:
-            await self.request_round()
+            await self.request_round(lost_keys)
         else:
-            await self._leaders.request_round(driver_id)
+            await self._leaders.request_round(driver_id, lost_keys)
 
-    async def request_round(self) -> None:
+    async def request_round(self, lost_keys: Sequence[str]) -> None:
         """Like ``run_now``, but fail unless this broker drives the rounds."""
+        self._lost_keys += lost_keys
         self._requests.append(request := asyncio.get_running_loop().create_future())
         self._is_requested.set()
         if error := await request:
@@ -161,12 +164,13 @@ class Driver:
         self._progress.cleanup_error = self._collecting.reason
 
     async def _take_point(self) -> None:
+        lost_keys, self._lost_keys = self._lost_keys, []
         previous = await self._publish()
         if self._next is None or not self._next.follows(previous):
             if previous.sequence and previous.point is None:
                 _log.warning("the continuous backup is lost, so all records are copied again")
             self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
-        problems = (await self._next.take()).problems
+        problems = (await self._next.take(lost_keys)).problems
         self._next, self._skipped = None, ""
         if problems:
             (topic, number), problem = min(problems.items())

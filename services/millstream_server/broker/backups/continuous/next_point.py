@@ -11,6 +11,7 @@ from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsR
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.points import write_point
+from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Cuts, Round, RoundResult
 from millstream_server.broker.archiving.context import ArchiverContext
@@ -36,12 +37,16 @@ class NextPoint:
         self._cluster = context.broker.cluster
         self._leaders = leaders
         self._previous = previous
+        checkpoints = Checkpoints(
+            context.pins.loader, previous.root, None, previous.sequence + 1, context.random
+        )
         self._round = Round(
             cuts,
             self._copy,
             previous.point,
             sequence=previous.sequence + 1,
             retention_ms=context.config.backup_retention_ms,
+            checkpoints=None if previous.sequence else checkpoints,  # Later rounds are short.
         )
         self._committed = _partitions(previous)
         # The leader epoch at the start of each partition's last successful copy.
@@ -54,11 +59,11 @@ class NextPoint:
             previous.point is None
         ) == (published.point is None)
 
-    async def take(self) -> RoundResult:
+    async def take(self, lost_keys: Sequence[str]) -> RoundResult:
         """Run the round, and commit its point. Raises StoreError and ServiceError."""
         context, root = self._context, self._previous.root
         for _ in range(_ATTEMPTS):
-            result = await self._round.run()
+            result = await self._round.run(lost_keys)
             ref = await write_point(context.archive.store, root, result.point, context.random)
             backups = _partitions(self._previous._replace(point=result.point))
             changed = [

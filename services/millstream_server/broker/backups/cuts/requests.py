@@ -26,8 +26,9 @@ async def begin(
     image = await cluster.read_barrier()
     check_backups_allowed(image.metadata_version)
     if not url or _location(url) == (parse_url(config.url) if config.url else None):
-        return await _back_up_to_archive(context, validate_only=request.validate_only)
+        return await _back_up_to_archive(context, request)
     response = pb.BeginBackupResponse(url=url, retention_ms=config.backup_retention_ms)
+    response.cut_ms = image.backups.destinations.get(url, BackupDestination()).cut_ms
     if not request.validate_only:
         # An erasure must also name a backup that was interrupted.
         if url not in image.backups.destinations:
@@ -39,7 +40,7 @@ async def begin(
 
 
 async def _back_up_to_archive(
-    context: BrokerContext, *, validate_only: bool
+    context: BrokerContext, request: pb.BeginBackupRequest
 ) -> pb.BeginBackupResponse:
     if context.archive is None or context.backups.run_now is None:
         raise ServiceError(
@@ -47,8 +48,8 @@ async def _back_up_to_archive(
             f"broker {context.node_id} has no archive.url, so the backup needs a URL, as in "
             "`millstream backup file:///mnt/backup`",
         )
-    if not validate_only:
-        await context.backups.run_now()
+    if not request.validate_only:
+        await context.backups.run_now(request.lost_keys)
     image = await context.cluster.read_barrier()
     commit = image.backups.commit or BackupCommit()
     return pb.BeginBackupResponse(

@@ -1,0 +1,62 @@
+"""Finds out which problems of a point its successor has repaired."""
+
+from collections.abc import Sequence
+from itertools import groupby
+from operator import attrgetter
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.backup.format.manifest import Gap
+from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.garbage import referenced_names
+from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.verification import Problem
+
+
+class Repairs(Struct):
+    """The outcomes of missing and corrupt objects."""
+
+    repaired: list[Problem] = field(default_factory=list)
+    # The new point still refers to these objects.
+    remaining: list[Problem] = field(default_factory=list)
+    # The new point lacks these offsets, because the cluster no longer has them.
+    lost: list[Problem] = field(default_factory=list)
+
+
+async def repairs_in(
+    loader: BackupLoader, root: str, point: Point, problems: Sequence[Problem]
+) -> Repairs:
+    """Compare a point with the problems of an earlier one. Raises StoreError."""
+    repairs, backups = Repairs(), dict(point.partitions(root))
+    for folder, group in groupby(problems, attrgetter("folder")):
+        if (backup := backups.get(folder)) is None:
+            repairs.lost += group
+            continue
+        try:
+            names = await referenced_names(loader, folder, [backup.manifest])
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            repairs.remaining += group
+            continue
+        for problem in group:
+            if problem.name in names:
+                repairs.remaining.append(problem)
+            elif absent := await _absent(loader, backup, problem):
+                repairs.lost += (replace(problem, offsets=offsets) for offsets in absent)
+            else:
+                repairs.repaired.append(problem)
+    return repairs
+
+
+async def _absent(loader: BackupLoader, backup: PartitionBackup, problem: Problem) -> list[range]:
+    start, end = problem.offsets.start, problem.offsets.stop
+    manifest = await loader.manifest(problem.folder, backup.manifest)
+    absent = []
+    async for entry in loader.entries(problem.folder, manifest, start, end):
+        if not isinstance(entry, Gap):
+            absent.append(range(start, entry.base_offset))
+            start = entry.end_offset
+    return list(filter(None, [*absent, range(start, end)]))

@@ -1,0 +1,79 @@
+"""Stores the progress of a long round, so that another process can continue it.
+
+A checkpoint has the format of a point, but is never published. It is valid only while the point
+that it continues is the newest one, because until then none of its objects is garbage.
+"""
+
+from collections.abc import Iterable
+from random import Random
+
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.backup.format.names import POINT, checkpoints_folder, new_stem
+from millstream_server.backup.format.point import (
+    PartitionBackup,
+    Point,
+    TopicBackup,
+    encode_point,
+)
+from millstream_server.backup.garbage import is_collectable
+from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.points import read_point_at
+from millstream_server.backup.verification import verify
+from millstream_server.storage.model.log_key import LogKey
+
+
+class Checkpoints:
+    """The checkpoints on the way to the point with ``sequence``. The methods raise StoreError."""
+
+    def __init__(
+        self, loader: BackupLoader, root: str, previous: Point | None, sequence: int, random: Random
+    ) -> None:
+        self._loader = loader
+        self._store = loader.store
+        self._root = root
+        self._sequence = sequence
+        self._random = random
+        self._continues = f"{previous.sequence} {previous.cut_ms}".encode() if previous else b""
+        self._keys: list[str] = []
+
+    async def load(self) -> dict[LogKey, PartitionBackup]:
+        """Return the manifests in the newest checkpoint that still have all their objects."""
+        listing = self._store.objects(checkpoints_folder(self._root))
+        found = sorted([(each.modified_ms, each.key) async for each in listing])
+        self._keys = [key for _, key in found if is_collectable(key, self._sequence)]
+        point = await self._read(self._keys[-1]) if self._keys else None
+        if point is None or point.metadata != self._continues:
+            return {}
+        problems = (await verify(self._loader, self._root, point, None)).problems
+        incomplete = {problem.folder for problem in problems}
+        return {
+            LogKey(folder.topic_id, folder.partition): backup
+            for folder, backup in point.partitions(self._root)
+            if folder not in incomplete
+        }
+
+    async def save(self, backups: Iterable[tuple[LogKey, PartitionBackup]]) -> None:
+        """Replace the checkpoint."""
+        topics = tuple(
+            TopicBackup(name="", topic_id=key.topic_id.hex(), partitions=(backup,))
+            for key, backup in backups
+        )
+        point = Point(
+            cluster_id="",
+            sequence=self._sequence,
+            cut_ms=0,
+            metadata=self._continues,
+            topics=topics,
+        )
+        key = f"{checkpoints_folder(self._root)}/{new_stem(self._sequence, self._random)}{POINT}"
+        await self._store.put(key, encode_point(point))
+        replaced, self._keys = self._keys, [key]
+        await self._store.delete(replaced)  # Any that remain are deleted as garbage.
+
+    async def _read(self, key: str) -> Point | None:
+        try:
+            return await read_point_at(self._store, key)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            return None
