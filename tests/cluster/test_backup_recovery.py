@@ -11,12 +11,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.backup.rounds import round as rounds
 from millstream_server.backup.separate.remote_log import RemoteLog
-from millstream_server.broker.backups.continuous.next_point import NextPoint
 from millstream_server.cli.main import main
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.kafka.clients.client import Record
 from tests.kafka.native import Native
 from tests.tiered_topics import archive_settings
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 PLAIN = {"seal.enable": "false"}
@@ -75,7 +75,11 @@ def large(native, monkeypatch):
     for name in ("_BACKLOG_BYTES", "_STEP_BYTES"):
         monkeypatch.setattr(rounds, name, 1)
     monkeypatch.setattr(rounds, "_PAUSES_S", (0.0,))
-    values = [bytes([number]) * 500_000 for number in range(40)]
+    return filled_topic(native, 40)
+
+
+def filled_topic(native, record_count):
+    values = [bytes([number]) * 500_000 for number in range(record_count)]
     topic = native.topic(configs=PLAIN)
     settings = {"bootstrap.servers": native.bootstrap, "compression.type": "none"}
     with Producer.from_config(settings) as producer:
@@ -84,11 +88,25 @@ def large(native, monkeypatch):
     return topic, list(enumerate(values))
 
 
-@pytest.mark.parametrize("name", ["separate", "archive"])
-def test_a_new_round_continues_an_interrupted_first_copy(
-    native, large, tmp_path, monkeypatch, name
-):
-    (topic, records), folder, save = large, tmp_path / name, rounds.Checkpoints.save
+def test_a_restarted_broker_continues_its_first_round(tmp_path):
+    folder = tmp_path / "archive"
+    settings = archive_settings(folder) | {"backup.interval.ms": 0}
+    with running(tmp_path, **settings) as native:
+        topic, records = filled_topic(native, 150)  # more than one step
+        (root,) = wait_until(lambda: list(folder.glob(f"*/{'[0-9a-f]' * 16}")))
+        (root / "backups").mkdir()
+        (obstacle := root / "backups" / "points").touch()
+        assert run(native, "backup")
+    chunks = set(folder.rglob("*.zst"))
+    obstacle.unlink()
+    with running(tmp_path, **settings) as native:
+        assert run(native, "backup") == 0
+        assert set(folder.rglob("*.zst")) == chunks
+        assert restored(native, topic, folder) == records
+
+
+def test_the_next_run_continues_an_interrupted_copy(native, large, tmp_path, monkeypatch):
+    (topic, records), folder, save = large, tmp_path / "backup", rounds.Checkpoints.save
     chunks = []
 
     async def save_and_fail(self, backups):
@@ -97,7 +115,6 @@ def test_a_new_round_continues_an_interrupted_first_copy(
         raise StoreError(Cause.FAILED, "interrupted")
 
     monkeypatch.setattr(rounds.Checkpoints, "save", save_and_fail)
-    monkeypatch.setattr(NextPoint, "follows", lambda *_: False)  # as on a new driver
     assert 0 in (run(native, "backup", folder) for _ in range(10))
     assert len(chunks) > 2
     assert chunks[0] < chunks[-1] == set(folder.rglob("*.zst"))
