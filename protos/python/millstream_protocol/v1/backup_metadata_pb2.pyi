@@ -89,6 +89,8 @@ class BackupsRecord(_message.Message):
     ORIGIN_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
     ERASURES_FIELD_NUMBER: _builtins.int
+    FORMER_TOPICS_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def commit(self) -> Global___BackupCommit:
         """Unset before the first round of the continuous backup."""
@@ -109,6 +111,14 @@ class BackupsRecord(_message.Message):
     def erasures(self) -> _containers.RepeatedCompositeFieldContainer[Global___Erasure]:
         """By number."""
 
+    @_builtins.property
+    def former_topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___FormerTopic]:
+        """The last deleted topics, oldest first."""
+
+    @_builtins.property
+    def copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicCopy]:
+        """The last topics that were restored one by one, oldest first."""
+
     def __init__(
         self,
         *,
@@ -117,14 +127,72 @@ class BackupsRecord(_message.Message):
         origin: Global___RestoreOrigin | None = ...,
         sources: _abc.Iterable[Global___RestoreSource] | None = ...,
         erasures: _abc.Iterable[Global___Erasure] | None = ...,
+        former_topics: _abc.Iterable[Global___FormerTopic] | None = ...,
+        copies: _abc.Iterable[Global___TopicCopy] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "origin", b"origin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "destinations", b"destinations", "erasures", b"erasures", "origin", b"origin", "sources", b"sources"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "copies", b"copies", "destinations", b"destinations", "erasures", b"erasures", "former_topics", b"former_topics", "origin", b"origin", "sources", b"sources"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BackupsRecord: _TypeAlias = BackupsRecord  # noqa: Y015
+
+@_typing.final
+class FormerTopic(_message.Message):
+    """A deleted topic, whose records a separate backup or a broker's disk may still have."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Its id."""
+    name: _builtins.str
+    """Its name."""
+    partition_count: _builtins.int
+    """Number of its partitions."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        name: _builtins.str = ...,
+        partition_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "partition_count", b"partition_count", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FormerTopic: _TypeAlias = FormerTopic  # noqa: Y015
+
+@_typing.final
+class TopicCopy(_message.Message):
+    """A topic that was restored from the backup of another topic."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_TOPIC_ID_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the restored topic."""
+    source_topic_id: _builtins.bytes
+    """Id of the original."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        source_topic_id: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["source_topic_id", b"source_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicCopy: _TypeAlias = TopicCopy  # noqa: Y015
 
 @_typing.final
 class StoredObject(_message.Message):
@@ -557,6 +625,7 @@ class Erasure(_message.Message):
     FOUND_FIELD_NUMBER: _builtins.int
     ARE_REPLICAS_CLEAN_FIELD_NUMBER: _builtins.int
     IS_BACKUP_CLEAN_FIELD_NUMBER: _builtins.int
+    HAS_ALERT_COPIES_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Counts the erasures, from 1."""
     erasure_id: _builtins.bytes
@@ -575,6 +644,8 @@ class Erasure(_message.Message):
     """True once a pass after the first has found nothing on any broker or in the archive."""
     is_backup_clean: _builtins.bool
     """True once the continuous backup lacks the records."""
+    has_alert_copies: _builtins.bool
+    """True if a second erasure must remove values of the records from the alert topics."""
     @_builtins.property
     def topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """Ids of the topics with erased records, including deleted topics."""
@@ -597,10 +668,11 @@ class Erasure(_message.Message):
         found: _builtins.bool = ...,
         are_replicas_clean: _builtins.bool = ...,
         is_backup_clean: _builtins.bool = ...,
+        has_alert_copies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["are_replicas_clean", b"are_replicas_clean", "created_ms", b"created_ms", "erasure_id", b"erasure_id", "found", b"found", "is_backup_clean", b"is_backup_clean", "log_end_offset", b"log_end_offset", "number", b"number", "pass_number", b"pass_number", "record_count", b"record_count", "reported_node_ids", b"reported_node_ids", "topic_ids", b"topic_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["are_replicas_clean", b"are_replicas_clean", "created_ms", b"created_ms", "erasure_id", b"erasure_id", "found", b"found", "has_alert_copies", b"has_alert_copies", "is_backup_clean", b"is_backup_clean", "log_end_offset", b"log_end_offset", "number", b"number", "pass_number", b"pass_number", "record_count", b"record_count", "reported_node_ids", b"reported_node_ids", "topic_ids", b"topic_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
