@@ -67,7 +67,8 @@ class BackupLoader:
         """Yield the entries that overlap a range of offsets, in order. ``where`` filters both
         entries and pages, and a page that it rejects is not downloaded."""
         end = manifest.end_offset if end_offset is None else end_offset
-        for span in filter(where, between(manifest.spans, start_offset, end)):
+        spans = between(manifest.spans, start_offset, end)
+        for span in (each for each in spans if where is None or where(each)):
             entries = await self.page(folder, span) if isinstance(span, PageRef) else [span]
             for entry in between(entries, start_offset, end):
                 if where is None or where(entry):
