@@ -5,12 +5,16 @@ from copy import deepcopy
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 
 if TYPE_CHECKING:
     from millstream_metadata.image import Image, NodeState
+
+#: The number of deleted topics, and of restored ones, that the image remembers for erasures.
+REMEMBERED_TOPICS_MAX = 1000
 
 
 class BackupState(Struct, frozen=True):
@@ -24,6 +28,8 @@ class BackupState(Struct, frozen=True):
     sources: Mapping[tuple[bytes, int], pb.RestoreSource] = field(default_factory=dict)
     #: By number, in ascending order.
     erasures: Mapping[int, pb.Erasure] = field(default_factory=dict)
+    former_topics: tuple[pb.FormerTopic, ...] = ()
+    copies: tuple[pb.TopicCopy, ...] = ()
 
     @classmethod
     def of(cls, record: pb.BackupsRecord) -> "BackupState":
@@ -35,6 +41,8 @@ class BackupState(Struct, frozen=True):
             record.origin if record.HasField("origin") else None,
             {(item.topic_id, item.partition): item for item in record.sources},
             {item.number: item for item in record.erasures},
+            tuple(record.former_topics),
+            tuple(record.copies),
         )
 
     def record(self) -> pb.BackupsRecord:
@@ -45,7 +53,19 @@ class BackupState(Struct, frozen=True):
             origin=self.origin,
             sources=[self.sources[key] for key in sorted(self.sources)],
             erasures=self.erasures.values(),
+            former_topics=self.former_topics,
+            copies=self.copies,
         )
+
+    def with_former_topic(self, topic_id: bytes, name: str, partition_count: int) -> "BackupState":
+        """Return the state after the deletion of a topic."""
+        topic = pb.FormerTopic(topic_id=topic_id, name=name, partition_count=partition_count)
+        return replace(self, former_topics=(*self.former_topics, topic)[-REMEMBERED_TOPICS_MAX:])
+
+    def with_copy(self, topic_id: bytes, source_topic_id: bytes) -> "BackupState":
+        """Return the state after a topic was restored under a new id."""
+        copy = pb.TopicCopy(topic_id=topic_id, source_topic_id=source_topic_id)
+        return replace(self, copies=(*self.copies, copy)[-REMEMBERED_TOPICS_MAX:])
 
     @property
     def is_importing(self) -> bool:

@@ -11,8 +11,9 @@ import pytest
 from millstream import Admin, AlertRule, Consumer, NewTopic, Producer, TopicPartition, search
 from millstream.testing import Cluster
 from millstream_server.broker.erasing import matches
+from millstream_server.broker.erasing.confirming import Plans
 from millstream_server.cli.main import main
-from tests.sealing import wait_until_sealed
+from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.stored_text import files_with
 from tests.tiered_topics import TieredTopic, archive_settings
 from tests.waiting import wait_until
@@ -138,11 +139,14 @@ def test_a_replica_that_was_down_is_named_and_erases_when_it_returns(tmp_path, r
     with Cluster(3, folder=tmp_path, log_seal_niceness=0) as cluster:
         run(cluster, "topic", "create", "app", "-p", "1")
         write(cluster, "app")
+        run(cluster, "topic", "create", "app.deleted", "-p", "1")
+        write(cluster, "app.deleted")
         kept, down = without_secret(consumed(cluster, "app")), cluster.leader("app")
         cluster.stop(down)
-        output = run(cluster, "erase", "app", SECRET, "--yes", "--wait", "0s", fails=True)
+        run(cluster, "topic", "delete", "app.deleted", "--yes")
+        output = run(cluster, "erase", "app*", SECRET, "--yes", "--wait", "0s", fails=True)
         assert f"broker {down} (app-0): it is down" in output
-        wait_until(lambda: len(files_with(SECRET, tmp_path)) == 1, pause_s=0.2)
+        wait_until(lambda: len(files_with(SECRET, tmp_path)) == 2, pause_s=0.2)
         assert "in progress" in run(cluster, "erase", "status")
         cluster.restart(cluster.kill_leader("app"))
         cluster.restart(down)
@@ -188,6 +192,9 @@ def test_invalid_erasures_are_rejected_with_the_next_step(node, run, monkeypatch
         output = run(node, "erase", topics, query, "--yes", fails=True)
         assert advice in output
         assert SECRET not in output
+    output = run(node, "erase", "bad.plain", f"user:{SECRET}", "--yes")
+    assert "another tool's syntax" in output
+    assert SECRET not in output
     assert "compacted topic bad.table" in run(node, "erase", "bad.*", SECRET)
     assert len(consumed(node, "bad.plain")) == 30
 
@@ -211,3 +218,79 @@ def test_alerts_forget_the_groups_of_erased_lines_and_keep_the_others(node, fold
         wait_until(lambda: users(admin.describe_alert("logins").firing) == ["ann"])
         assert users(admin.list_alert_history("logins")) == ["ann"]
     assert "internal topic" in run(node, "erase", "__alert_history", "ann", fails=True)
+
+
+def test_an_erasure_that_lost_its_query_before_the_alerts_is_not_complete(
+    tmp_path, run, monkeypatch
+):
+    with (
+        Cluster(folder=tmp_path, alerts_interval_ms=200, log_seal_niceness=0) as cluster,
+        Admin(client(cluster)) as admin,
+    ):
+        write(cluster, "app")
+        admin.create_alert(
+            AlertRule("logins", "app", above=0, group_by="user", window_ms=3_600_000)
+        )
+        wait_until(lambda: len(admin.list_alert_history("logins")) == 2)
+        with monkeypatch.context() as patch:
+            patch.setattr(Plans, "_may_be_served", lambda *_: True)
+            run(cluster, "erase", "app", SECRET, "--yes", "--wait", "0s", fails=True)
+            cluster.restart(1)
+        wait_until(lambda: "alerts not erased" in run(cluster, "erase", "status"), pause_s=0.2)
+        run(cluster, "erase", "app", SECRET, "--yes", "--wait", "50s")
+        assert files_with(SECRET, tmp_path) == []
+
+
+def test_deleted_records_that_only_a_separate_backup_has_do_not_come_back(tmp_path, run):
+    url = (tmp_path / "separate").as_uri()
+    with Cluster(folder=tmp_path / "node", config=SEAL_AT_ONCE) as cluster:
+        for name in ("logs.trimmed", "logs.deleted", "app"):
+            run(cluster, "topic", "create", name, "-p", "1")
+            write(cluster, name)
+        write(cluster, "logs.trimmed", "bob")
+        write(cluster, "other", "bob")
+        wait_until_sealed(cluster.bootstrap_servers, "logs.trimmed")
+        wait_until_sealed(cluster.bootstrap_servers, "logs.deleted")
+        run(cluster, "backup", url)
+        run(cluster, "topic", "trim", "logs.trimmed", "-o", "35", "--yes")
+        for name in ("logs.deleted", "app", "other"):
+            run(cluster, "topic", "delete", name, "--yes")
+        write(cluster, "app", "bob")
+        kept = consumed(cluster, "logs.trimmed")
+        output = run(cluster, "erase", "logs.*,app", SECRET, "--yes", "--wait", "50s")
+        assert "app, logs.deleted, logs.trimmed cannot be scanned" in output
+        assert files_with(SECRET, tmp_path / "node") == []
+        restore = "restore", "--from", url, "--topic"
+        assert "erasure 1" in run(cluster, *restore, "logs.deleted", fails=True)
+        run(cluster, "backup", url)
+        assert files_with(SECRET, tmp_path) == []
+        run(cluster, *restore, "logs.trimmed", "--as", "copy")
+        run(cluster, *restore, "other")
+        assert consumed(cluster, "copy") == kept
+        assert len(consumed(cluster, "other")) == len(consumed(cluster, "app")) == 30
+        wait_until(lambda: "copy" not in run(cluster, "restore", "status"), pause_s=0.2)
+        for selected, other in (("copy", "logs.trimmed"), ("logs.trimmed", "copy")):
+            assert f"{other} is not selected" in run(cluster, "erase", selected, "bob", "--dry-run")
+
+
+def test_text_in_keys_headers_and_binary_values_is_erased(node, folder, run):
+    run(node, "topic", "create", "logs.odd", "-p", "1")
+    secret = SECRET.encode()
+    with Producer(client(node)) as producer:
+        producer.send("logs.odd", b"kept", key=b"ann")
+        producer.send("logs.odd", b"\xff\x00" + secret + b"\xfe")
+        producer.send("logs.odd", b"header", headers=[("token", b"Bearer " + secret)])
+        producer.send("logs.odd", b"key", key=b"user:" + secret)
+        producer.send("logs.odd", None, key=secret)
+        producer.send("logs.odd", json.dumps({SECRET: 1}).encode())
+    run(
+        node,
+        "erase",
+        "logs.odd",
+        f"{SECRET} OR key=*{SECRET}* OR {SECRET}=*",
+        "--yes",
+        "--wait",
+        "50s",
+    )
+    assert consumed(node, "logs.odd") == {0: b"kept"}
+    assert files_with(SECRET, folder) == []

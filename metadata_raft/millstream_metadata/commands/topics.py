@@ -13,6 +13,7 @@ from millstream_metadata.image import (
     ShardLease,
     TopicState,
 )
+from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_metadata.partitions import elections
 from millstream_metadata.topics import tiering
 from millstream_metadata.topics.topic_name import check_topic_name
@@ -53,8 +54,10 @@ def apply_add_topic(builder: ImageBuilder, command: pb.AddTopic) -> None:
 def apply_remove_topic(builder: ImageBuilder, command: pb.RemoveTopic) -> None:
     """Remove a topic. The brokers then set its data aside, and delete its archived objects."""
     topic = _own_topic(builder, command.topic_id)
+    count = len(builder.partitions(topic.topic_id))
+    if builder.base.metadata_version >= BACKUP_VERSION:
+        builder.backups = builder.backups.with_former_topic(topic.topic_id, topic.name, count)
     if tiering.was_ever_tiered(topic.configs):
-        count = len(builder.partitions(topic.topic_id))
         builder.archive = builder.archive.without_topic(topic.topic_id, topic.name, count)
     builder.remove_topic(topic)
 

@@ -21,6 +21,11 @@ class ErasedRun(NamedTuple):
     end: int
     leader_epoch: int
 
+    @classmethod
+    def through_epoch(cls, start: int, end: int, last_epoch: int) -> "ErasedRun":
+        """Return a run for an epoch and all earlier ones. Its ``leader_epoch`` is negative."""
+        return cls(start, end, ~last_epoch)
+
 
 class ErasedOffsets:
     """An immutable set of records of one partition."""
@@ -33,6 +38,7 @@ class ErasedOffsets:
                 merged[-1] = merged[-1]._replace(end=max(run.end, merged[-1].end))
             else:
                 merged.append(run)
+        self._last_epochs = [~epoch for epoch in self._by_epoch if epoch < 0]
         #: In offset order. Only runs of different epochs can overlap.
         self.runs = tuple(sorted(run for merged in self._by_epoch.values() for run in merged))
         self.count = sum(run.end - run.start for run in self.runs)
@@ -66,11 +72,16 @@ class ErasedOffsets:
 
     def within(self, start: int, end: int, leader_epoch: int) -> list[int]:
         """Return the erased offsets of a batch that covers ``start`` to before ``end``."""
-        return [
-            offset
-            for run in _overlapping(self._by_epoch.get(leader_epoch, []), start, end)
-            for offset in range(max(run.start, start), min(run.end, end))
-        ]
+        offsets: set[int] = set()
+        for epoch in (leader_epoch, *(~last for last in self._last_epochs if leader_epoch <= last)):
+            for run in _overlapping(self._by_epoch.get(epoch, []), start, end):
+                offsets.update(range(max(run.start, start), min(run.end, end)))
+        return sorted(offsets)
+
+    def has_unscanned(self, start: int, end: int) -> bool:
+        """Return True if a run of ``through_epoch`` overlaps ``start`` to before ``end``."""
+        runs = (self._by_epoch[~last] for last in self._last_epochs)
+        return start < end and any(_overlapping(each, start, end) for each in runs)
 
 
 def _overlapping(runs: list[ErasedRun], start: int, end: int) -> list[ErasedRun]:

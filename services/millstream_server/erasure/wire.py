@@ -33,11 +33,14 @@ def decode_erasure(number: int, records: pb.ErasedRecords) -> Erasure:
         partitions[runs.topic_id, runs.partition] += (
             ErasedRun(start, end, epoch) for start, end in zip(bounds, bounds, strict=True)
         )
+    for each in records.unscanned:
+        run = ErasedRun.through_epoch(each.start_offset, each.end_offset, each.last_epoch)
+        partitions[each.topic_id, each.partition].append(run)
     return Erasure(number, {key: ErasedOffsets(runs) for key, runs in partitions.items()})
 
 
 def record_count(records: pb.ErasedRecords) -> int:
-    """Return the number of records in a message."""
+    """Return the number of matching records in a message."""
     return sum(sum(runs.lengths[1::2]) for runs in records.runs)
 
 

@@ -37,7 +37,7 @@ class PlanErasureRequest(_message.Message):
     """Only records before this time, milliseconds since 1970 UTC."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Topic names, glob patterns or `@logs`. They also select the deleted topics of the continuous backup."""
+        """Topic names, glob patterns or `@logs`. They also select deleted topics."""
 
     def __init__(
         self,
@@ -126,6 +126,7 @@ class ErasurePlan(_message.Message):
     SET_ASIDE_FOLDERS_FIELD_NUMBER: _builtins.int
     ALERT_COUNT_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    UNSCANNED_TOPICS_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.bytes
     """Identifies the plan for `Erase`."""
     alert_count: _builtins.int
@@ -146,6 +147,10 @@ class ErasurePlan(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences to read before confirming."""
 
+    @_builtins.property
+    def unscanned_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records."""
+
     def __init__(
         self,
         *,
@@ -155,10 +160,11 @@ class ErasurePlan(_message.Message):
         set_aside_folders: _abc.Iterable[Global___SetAsideFolder] | None = ...,
         alert_count: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        unscanned_topics: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alert_count", b"alert_count", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alert_count", b"alert_count", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -301,7 +307,7 @@ class ErasureStatus(_message.Message):
     SEPARATE_BACKUPS_FIELD_NUMBER: _builtins.int
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
     RESTORED_BACKUP_FIELD_NUMBER: _builtins.int
-    INCLUDES_ALERTS_FIELD_NUMBER: _builtins.int
+    MISSED_ALERTS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Increases with each erasure."""
     created_ms: _builtins.int
@@ -316,8 +322,8 @@ class ErasureStatus(_message.Message):
     """Why the continuous backup makes no progress, if a reason is known."""
     restored_backup: _builtins.str
     """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
-    includes_alerts: _builtins.bool
-    """True once the erasure has been extended to the alert topics."""
+    missed_alerts: _builtins.bool
+    """True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of its topics, except deleted ones."""
@@ -343,11 +349,11 @@ class ErasureStatus(_message.Message):
         separate_backups: _abc.Iterable[_builtins.str] | None = ...,
         backup_problem: _builtins.str = ...,
         restored_backup: _builtins.str = ...,
-        includes_alerts: _builtins.bool = ...,
+        missed_alerts: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "includes_alerts", b"includes_alerts", "is_complete", b"is_complete", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "missed_alerts", b"missed_alerts", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -442,22 +448,66 @@ class ErasedRecords(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RUNS_FIELD_NUMBER: _builtins.int
+    UNSCANNED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ErasedRuns]:
         """The records, by partition and leader epoch."""
+
+    @_builtins.property
+    def unscanned(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnscannedRange]:
+        """Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches."""
 
     def __init__(
         self,
         *,
         runs: _abc.Iterable[Global___ErasedRuns] | None = ...,
+        unscanned: _abc.Iterable[Global___UnscannedRange] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["runs", b"runs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["runs", b"runs", "unscanned", b"unscanned"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ErasedRecords: _TypeAlias = ErasedRecords  # noqa: Y015
+
+@_typing.final
+class UnscannedRange(_message.Message):
+    """Consecutive offsets that were neither in the log nor in the continuous backup."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    LAST_EPOCH_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    start_offset: _builtins.int
+    """The first offset."""
+    end_offset: _builtins.int
+    """The offset after the last one."""
+    last_epoch: _builtins.int
+    """Records of later leader epochs were written after the scan, and are kept."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+        last_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "last_epoch", b"last_epoch", "partition", b"partition", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnscannedRange: _TypeAlias = UnscannedRange  # noqa: Y015
 
 @_typing.final
 class ErasedRuns(_message.Message):

@@ -35,7 +35,7 @@ class FindMatchesRequest(_message.Message):
     partition: _builtins.int
     """Partition number."""
     is_deleted: _builtins.bool
-    """True if only the continuous backup has the topic."""
+    """True if the topic no longer exists."""
     @_builtins.property
     def wanted(self) -> _erasure_service_pb2.PlanErasureRequest:
         """The query, the times, and the name of the one topic."""

@@ -81,7 +81,11 @@ class Plans:
         if set(request.topics) != set(plan.wanted.topics):
             raise ServiceError(Reason.INVALID_REQUEST, "topics: must be the topics of the plan")
         number = await self._ledger.begin(
-            request.plan_id, plan.topic_ids, plan.records, record_count(plan.records)
+            request.plan_id,
+            plan.topic_ids,
+            plan.records,
+            record_count(plan.records),
+            has_alert_copies=plan.summary.alert_count > 0,
         )
         if alert_topics(self._context.image) and number not in self._follow_ups:
             task = asyncio.create_task(self._follow_up(plan, number), context=Context())
@@ -102,7 +106,8 @@ class Plans:
         while True:
             try:
                 copies = await find_alert_copies(self._context, request)
-                if topic_ids := sorted({runs.topic_id for runs in copies.records.runs}):
+                topic_ids = sorted({runs.topic_id for runs in copies.records.runs})
+                if topic_ids or request.were_found:  # The status expects the follow-up.
                     erasure_id = follow_up_id(plan.summary.plan_id)
                     await self._ledger.begin(erasure_id, topic_ids, copies.records, copies.count)
                 return

@@ -15,6 +15,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.format.manifest import Gap
 from millstream_server.broker.erasing.places import backup_listing, set_aside_listings
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.replicas.archived.listing import Listing
@@ -59,6 +60,8 @@ class Found(NamedTuple):
 
     ranges: list[ErasedRun]
     samples: list[SearchHit]
+    #: The offsets of an entry whose scan is complete.
+    covered: range = range(0)
 
 
 class _Scans:
@@ -162,7 +165,7 @@ class MatchFinder:
             raise ServiceError(Reason.NOT_LEADER, "the leader changed during the scan")
 
     async def in_backup(
-        self, key: LogKey, topic: str, wanted: Wanted, end_offset: int | None = None
+        self, key: LogKey, topic: str, wanted: Wanted, end_offset: int
     ) -> AsyncIterator[Found]:
         """Scan the records below an offset in the continuous backup. The topic may be deleted."""
         scans = _Scans(key, topic, wanted)
@@ -170,7 +173,7 @@ class MatchFinder:
             if end_offset == 0 or (backup := await backup_listing(self._replicas, key)) is None:
                 return
             listing, config = backup
-            offsets = range(listing.offsets.start, end_offset or listing.offsets.stop)
+            offsets = range(listing.offsets.start, end_offset)
             async for found in self._in_listing(scans, listing, config, offsets):
                 yield found
 
@@ -189,6 +192,8 @@ class MatchFinder:
             for step, part in work:
                 async for found in scans.run(step, part):
                     yield found
+            if not isinstance(entry, Gap):
+                yield Found([], [], own)
 
     async def _aborted(self, replica: Replica, end_offset: int) -> AsyncIterator[range]:
         """Yield ranges that include all aborted records below an offset."""

@@ -33,7 +33,13 @@ class Ledger:
         self._decoded: dict[int, Erasure] = {}
 
     async def begin(
-        self, erasure_id: bytes, topic_ids: Iterable[bytes], records: ErasedRecords, count: int
+        self,
+        erasure_id: bytes,
+        topic_ids: Iterable[bytes],
+        records: ErasedRecords,
+        count: int,
+        *,
+        has_alert_copies: bool = False,
     ) -> int:
         """Begin an erasure unless it has begun, and return its number."""
         cluster = self._broker.cluster
@@ -46,6 +52,7 @@ class Ledger:
             created_ms=self._broker.clock.wall_ms(),
             record_count=count,
             log_end_offset=stored.end_offset,
+            has_alert_copies=has_alert_copies,
         )
         return await begin_erasure(cluster, erasure)
 

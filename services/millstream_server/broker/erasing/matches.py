@@ -16,6 +16,8 @@ from millstream_server.storage.model.log_key import LogKey
 RUNS_MAX = 500_000
 SAMPLES_MAX = 5
 _SAMPLE_LENGTH_MAX = 500
+# A deleted topic may have had any offset and leader epoch.
+_OFFSET_MAX, _EPOCH_MAX = 2**63 - 1, 2**31 - 1
 
 
 def check_run_count(count: int) -> None:
@@ -43,8 +45,11 @@ async def find_matches(
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
 
-    async def collect(pieces: AsyncIterator[Found]) -> None:
+    async def collect(pieces: AsyncIterator[Found]) -> list[range]:
+        covered = []
         async for found in pieces:
+            if found.covered:
+                covered.append(found.covered)
             runs.extend(found.ranges)
             check_run_count(len(runs))
             for hit in found.samples[: SAMPLES_MAX - len(response.samples)]:
@@ -53,17 +58,28 @@ async def find_matches(
                 sample.partition, sample.offset = key.partition, hit.record.offset
                 sample.timestamp_ms = hit.record.timestamp_ms
                 sample.value_text = text[:_SAMPLE_LENGTH_MAX]
+        return covered
 
-    start_offset = None
+    start_offset, epoch = _OFFSET_MAX, _EPOCH_MAX
     if not request.is_deleted:
         replicas.context.check_session()
         replica = replicas.find(*key)
         await collect(finder.in_log(replica, wanted))
-        start_offset = replica.log.start_offset
+        start_offset, epoch = replica.log.start_offset, replica.state.leader_epoch
         if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:
             response.unscanned_lists.extend(await set_aside_lists(key))
-    await collect(finder.in_backup(key, topic, wanted, start_offset))
+    covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
     response.records.CopyFrom(
         await run_job(replicas.context.reads, lambda: encode_records({key: ErasedOffsets(runs)}))
     )
+    starts = [0, *(each.stop for each in covered)]
+    ends = [*(each.start for each in covered), start_offset]
+    for offsets in filter(None, map(range, starts, ends)):
+        response.records.unscanned.add(
+            topic_id=key.topic_id,
+            partition=key.partition,
+            start_offset=offsets.start,
+            end_offset=offsets.stop,
+            last_epoch=epoch,
+        )
     return response

@@ -1,7 +1,7 @@
 """Scans the cluster for the records that an erasure would remove."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.metadata_version import check_backups_allowed
@@ -55,6 +55,7 @@ class Plan:
         )
         self.summary.warnings.extend(warnings)
         self.topic_ids = [target.topic_id for target in targets]
+        entries = set(self.wanted.topics)
         self.wanted.topics[:] = sorted({target.name for target in targets})
         self.summary.record_counts.update(dict.fromkeys(self.wanted.topics, 0))
         self.progress.partitions_total = sum(len(target.partitions) for target in targets)
@@ -65,7 +66,17 @@ class Plan:
                     tasks.create_task(self._scan_each(remaining))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+        self.summary.unscanned_topics.extend(self._unscanned_topics(targets, entries))
         await self._find_other_copies()
+
+    def _unscanned_topics(self, targets: Sequence[Target], entries: Collection[str]) -> list[str]:
+        """Without a separate backup, only a deleted topic that the user named is worth an erasure
+        with no match: its files may still be on a disk."""
+        image, ids = self._context.image, {each.topic_id for each in self.records.unscanned}
+        names = {target.name for target in targets if target.topic_id in ids}
+        if not image.backups.destinations:
+            names = names.intersection(entries).difference(image.topic_ids)
+        return sorted(names)
 
     async def _candidates(self) -> list[Target]:
         broker = self._context.replicas.context
@@ -80,12 +91,19 @@ class Plan:
             for topic in image.topics.values()
             if not topic.internal
         ]
-        return existing + [
-            Target(
-                topic.name, topic_id, [each.partition for each in topic.partitions], is_deleted=True
+        deleted: dict[bytes, tuple[str, Sequence[int]]] = {
+            bytes.fromhex(topic.topic_id): (
+                topic.name,
+                [each.partition for each in topic.partitions],
             )
             for topic in (point.topics if point else ())
-            if (topic_id := bytes.fromhex(topic.topic_id)) not in image.topics
+        }
+        for former in image.backups.former_topics:
+            deleted[former.topic_id] = former.name, range(former.partition_count)
+        return existing + [
+            Target(name, topic_id, partitions, is_deleted=True)
+            for topic_id, (name, partitions) in deleted.items()
+            if topic_id not in image.topics
         ]
 
     async def _scan_each(self, remaining: Iterator[tuple[Target, int]]) -> None:
@@ -129,11 +147,6 @@ class Plan:
 
     async def _find_other_copies(self) -> None:
         summary = self.summary
-        if self._context.image.backups.destinations:
-            summary.warnings.append(
-                "separate backups are not scanned; if matching records were already trimmed, "
-                "expired or deleted here, back up to a new URL and delete the old backup"
-            )
         for node_id, broker in (await self._context.describe_brokers(self.topic_ids)).items():
             if broker is None:
                 summary.warnings.append(
@@ -167,8 +180,8 @@ async def _committed_point(broker: BrokerContext) -> Point | None:
 
 
 def _check(wanted: pb.PlanErasureRequest) -> list[str]:
-    """Return the hints about a valid query. The parser's errors are not passed on, because they
-    quote the query, and errors end up in logs."""
+    """Return the warnings about a valid query. The parser's errors and hints are not passed on,
+    because they quote the query, and may end up in logs."""
     try:
         term = parse_query(wanted.query)
     except QueryError as error:
@@ -185,4 +198,9 @@ def _check(wanted: pb.PlanErasureRequest) -> list[str]:
     has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
     if has_range and wanted.since_ms >= wanted.until_ms:
         raise ServiceError(Reason.INVALID_REQUEST, "until_ms must be later than since_ms")
-    return [hint.text for hint in hints_about(wanted.query)]
+    if not hints_about(wanted.query):
+        return []
+    return [
+        "a part of the query looks like another tool's syntax, and may match other lines than you "
+        "expect; pass the query to `millstream search` for an explanation"
+    ]

@@ -1,4 +1,4 @@
-"""Selects the topics of an erasure, including deleted topics in the backup. No I/O."""
+"""Selects the topics of an erasure, including deleted topics. No I/O."""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -22,7 +22,7 @@ class Target(NamedTuple):
 
 def select_targets(
     entries: Sequence[str],
-    candidates: Iterable[Target],
+    candidates: Sequence[Target],
     image: Image,
     log_topics: LogTopics,
     access: Access,
@@ -57,7 +57,26 @@ def select_targets(
             )
     if access.enforced and not all(map(names_topic, entries)):
         warnings.append("a pattern selects only the topics that you may both read and delete")
+    warnings += (
+        f"topic {name} is not selected, but a restore has copied records between it and a "
+        "selected topic; erase from it too"
+        for name in _relatives(candidates, selected, image)
+        if access.permits(TOPIC, name, Operation.DESCRIBE)
+    )
     return targets, warnings
+
+
+def _relatives(candidates: Iterable[Target], selected: Iterable[Target], image: Image) -> list[str]:
+    """Return the other topics that restores have derived from the same originals."""
+    origins: dict[bytes, bytes] = {}
+    for copy in image.backups.copies:
+        origins[copy.topic_id] = origins.get(copy.source_topic_id, copy.source_topic_id)
+    ids = {target.topic_id for target in selected}
+    wanted = {origins.get(topic_id, topic_id) for topic_id in ids}
+    others = (target for target in candidates if target.topic_id not in ids)
+    return sorted(
+        {each.name for each in others if origins.get(each.topic_id, each.topic_id) in wanted}
+    )
 
 
 def _is_restoring(image: Image, topic_id: bytes) -> bool:
@@ -69,5 +88,6 @@ def _tombstone_advice(name: str) -> str:
     return (
         f"cannot erase from compacted topic {name}, because a key's older value would become "
         "current again; instead, produce a tombstone (a null value) for each affected key, and "
-        "compaction removes the key's values"
+        "compaction removes the key's values; backups keep them for up to backup.retention.ms "
+        "longer, or one day if that is more"
     )

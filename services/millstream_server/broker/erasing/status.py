@@ -41,7 +41,6 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         created_ms=erasure.created_ms,
         topics=sorted(topic.name for topic in topics),
         record_count=erasure.record_count,
-        includes_alerts=len(parts) > 1,
         waits_for_backup=not all(part.is_backup_clean for part in parts),
         separate_backups=sorted(
             url for url, known in backups.destinations.items() if known.erasure < parts[-1].number
@@ -50,8 +49,10 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
     if backups.origin is not None and backups.origin.cut_ms <= erasure.created_ms:
         status.restored_backup = f"{backups.origin.url.rstrip('/')}/{backups.origin.root}"
     unfinished = {node_id for part in parts for node_id in unreported_brokers(part, image.nodes)}
+    awaits_alerts = erasure.has_alert_copies and len(parts) == 1
     for node_id, broker in brokers.items():
-        if broker and erasure.number in broker.follow_ups:
+        # An unreachable broker may still have the query.
+        if (erasure.number in broker.follow_ups) if broker else awaits_alerts:
             unfinished.add(node_id)
         if broker and broker.backup_problem and status.waits_for_backup:
             status.backup_problem = broker.backup_problem
@@ -66,5 +67,6 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
         )
         status.unfinished_brokers.add(node_id=node_id, replicas=replicas, problem=max(problems))
     is_clean = all(part.are_replicas_clean and part.is_backup_clean for part in parts)
-    status.is_complete = is_clean and not unfinished
+    if is_clean and not unfinished:
+        status.is_complete, status.missed_alerts = not awaits_alerts, awaits_alerts
     return status

@@ -7,7 +7,8 @@ All brokers use the same order, so a partition's leader and followers are ready 
 time. This matters because writes wait for all of them.
 
 Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
-broker has seen the deletion itself, and it then stays on the disk for a while.
+broker has seen the deletion itself, and it then stays on the disk for a while, or if an erasure
+names its topic.
 """
 
 import asyncio
@@ -100,8 +101,14 @@ class Reconciler:
                 touched.update(key for key in self._replicas.by_key if key[0] == topic.topic_id)
             else:
                 self._removed.append(topic)
+        if erased := self._erased_topic_ids():
+            touched.update(key for key in self.orphans() if key[0] in erased)
         self._changed.update(dict.fromkeys(sorted(touched)))
         self._wake.set()
+
+    def _erased_topic_ids(self) -> set[bytes]:
+        pending = self.image.backups.pending_erasures()
+        return {topic_id for erasure in pending for topic_id in erasure.topic_ids}
 
     def follow_default_retention(self) -> None:
         """Reconfigure the logs if the default retention has changed. Open logs change immediately,
@@ -220,6 +227,9 @@ class Reconciler:
         if topic is None or state is None or self._node_id not in state.replicas:
             if replica is not None:
                 self._drop(replica)
+            # Before the registration, the image may be older than the log.
+            if key[0] in self._erased_topic_ids() and self._registered():
+                await run_job(self._upkeep, partial(self._context.directory.set_aside_log, *key))
             return
         if self._context.disk.offline is not None or not self._registered():
             if replica is not None and state.leader_id != self._node_id:

@@ -97,16 +97,13 @@ def _erase(
     number = client.erase(plan)
     output.note(f"erasure {number} has begun, and continues if this command stops")
     status, has_archive = _wait(invocation, client, number, wait_s)
-    if status.is_complete and plan.alert_count and not status.includes_alerts:
-        raise CommandError(
-            "the records are erased, but a broker restarted before it had erased their values "
-            "from the alerts; run the command again"
-        )
     if status.is_complete and output.prints_tables:
         places = "all replicas, the archive and its backup" if has_archive else "all replicas"
         output.line(f"erased {effects} from {places}")
     output.show(reports.status_document(status))
     reports.show_other_copies(output, status, has_archive=has_archive)
+    if status.missed_alerts:
+        raise CommandError(reports.MISSED_ALERTS)
     if not status.is_complete:
         raise CommandError(
             f"erasure {number} is not complete yet: it waits for "
@@ -125,7 +122,7 @@ def _wait(
         status = next((each for each in listing.erasures if each.number == number), None)
         if status is None:
             raise CommandError(f"you may no longer describe the topics of erasure {number}")
-        if status.is_complete or monotonic() >= started_s + wait_s:
+        if status.is_complete or status.missed_alerts or monotonic() >= started_s + wait_s:
             return status, listing.has_archive
         problems = status.backup_problem, *(each.problem for each in status.unfinished_brokers)
         if (text := "; ".join(reports.obstacles(status))) != last:

@@ -16,6 +16,10 @@ _COLUMNS = (
     Column("state", "state"),
 )
 _REPLICAS_MAX = 6
+MISSED_ALERTS = (
+    "the records are erased, but a broker restarted before it had erased their values from the "
+    "alerts; repeat the `millstream erase` command, which begins a new erasure"
+)
 
 
 def effects(plan: pb.ErasurePlan) -> str:
@@ -25,6 +29,8 @@ def effects(plan: pb.ErasurePlan) -> str:
         "alert record": plan.alert_count,
         "set-aside folder": len(plan.set_aside_folders),
     }
+    if plan.unscanned_topics and not any(counts.values()):
+        return f"the unscanned deleted records of {counted(len(plan.unscanned_topics), 'topic')}"
     return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
 
 
@@ -42,6 +48,13 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
             f"a repair on broker {folder.node_id} has set aside {folder.path}, which cannot be "
             "searched; the erasure deletes the whole folder"
         )
+    if plan.unscanned_topics:
+        output.warn(
+            f"some trimmed, expired or deleted records of {', '.join(plan.unscanned_topics)} "
+            "cannot be scanned; the erasure drops them whether or not they match, also from a "
+            "separate backup at its next `millstream backup URL`; to keep the other lines, first "
+            "restore them with `millstream restore --topic`, and erase from that topic too"
+        )
     for warning in plan.warnings:
         output.warn(warning)
 
@@ -52,6 +65,7 @@ def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:
         "recordCount": sum(plan.record_counts.values()),
         "recordCounts": dict(sorted(plan.record_counts.items())),
         "alertRecordCount": plan.alert_count,
+        "unscannedTopics": list(plan.unscanned_topics),
         "setAsideFolders": [
             {"nodeId": folder.node_id, "path": folder.path} for folder in plan.set_aside_folders
         ],
@@ -60,12 +74,13 @@ def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:
 
 def status_document(status: pb.ErasureStatus) -> dict[str, Any]:
     """Return the progress of an erasure for scripts."""
+    incomplete = "alerts not erased" if status.missed_alerts else "in progress"
     return {
         "number": status.number,
         "confirmed": format_timestamp(status.created_ms),
         "topics": list(status.topics),
         "recordCount": status.record_count,
-        "state": "complete" if status.is_complete else "in progress",
+        "state": "complete" if status.is_complete else incomplete,
         "unfinishedBrokers": [
             {"nodeId": broker.node_id, "replicas": list(broker.replicas), "problem": broker.problem}
             for broker in status.unfinished_brokers
@@ -94,6 +109,8 @@ def show_erasures(output: Output, listing: pb.ListErasuresResponse) -> None:
     for status in listing.erasures:
         footer += [f"erasure {status.number} waits for {text}" for text in obstacles(status)]
         footer += [f"erasure {status.number}: {text}" for text in _backup_advice(status)]
+        if status.missed_alerts:
+            footer.append(f"erasure {status.number}: {MISSED_ALERTS}")
     rows = list(map(status_document, listing.erasures))
     output.show(rows, Table(_COLUMNS, rows, empty="No erasures.", footer=footer))
 

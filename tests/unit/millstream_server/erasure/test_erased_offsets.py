@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.erasure.offsets import ErasedOffsets, erased_in
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, erased_in
 from millstream_server.erasure.wire import decode_erasure, encode_records, record_count
 
 
@@ -23,3 +23,8 @@ def test_a_stored_erasure_names_exactly_its_records(seed):
         for epoch in range(3):
             expected = [offset for offset in batch if (offset, epoch) in records]
             assert erased.within(start, batch.stop, epoch) == expected
+
+
+def test_unscanned_offsets_are_erased_in_all_epochs_up_to_that_of_the_scan():
+    erased = ErasedOffsets([ErasedRun.through_epoch(0, 2, last_epoch=3), ErasedRun(1, 3, 3)])
+    assert [erased.within(0, 9, epoch) for epoch in (0, 3, 4)] == [[0, 1], [0, 1, 2], []]
