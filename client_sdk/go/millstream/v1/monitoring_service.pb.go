@@ -197,8 +197,10 @@ type DescribeHealthResponse struct {
 	LeaderlessPartitionCount *uint32 `protobuf:"varint,7,opt,name=leaderless_partition_count,json=leaderlessPartitionCount,proto3,oneof" json:"leaderless_partition_count,omitempty"`
 	// Number of partitions with a replica that is not in the ISR.
 	UnderReplicatedPartitionCount *uint32 `protobuf:"varint,8,opt,name=under_replicated_partition_count,json=underReplicatedPartitionCount,proto3,oneof" json:"under_replicated_partition_count,omitempty"`
-	unknownFields                 protoimpl.UnknownFields
-	sizeCache                     protoimpl.SizeCache
+	// Age of the newest complete backup, in milliseconds. Unset: there is none.
+	BackupAgeMs   *uint64 `protobuf:"varint,9,opt,name=backup_age_ms,json=backupAgeMs,proto3,oneof" json:"backup_age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeHealthResponse) Reset() {
@@ -283,6 +285,13 @@ func (x *DescribeHealthResponse) GetLeaderlessPartitionCount() uint32 {
 func (x *DescribeHealthResponse) GetUnderReplicatedPartitionCount() uint32 {
 	if x != nil && x.UnderReplicatedPartitionCount != nil {
 		return *x.UnderReplicatedPartitionCount
+	}
+	return 0
+}
+
+func (x *DescribeHealthResponse) GetBackupAgeMs() uint64 {
+	if x != nil && x.BackupAgeMs != nil {
+		return *x.BackupAgeMs
 	}
 	return 0
 }
@@ -1503,12 +1512,286 @@ func (x *PendingRetention) GetConfigured() int64 {
 	return 0
 }
 
+// Requests the state of the backups.
+type DescribeBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeBackupsRequest) Reset() {
+	*x = DescribeBackupsRequest{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeBackupsRequest) ProtoMessage() {}
+
+func (x *DescribeBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeBackupsRequest.ProtoReflect.Descriptor instead.
+func (*DescribeBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{18}
+}
+
+// The state of the backups.
+type DescribeBackupsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Age of the newest complete backup, in milliseconds. Unset: there is none.
+	AtRiskMs *uint64 `protobuf:"varint,1,opt,name=at_risk_ms,json=atRiskMs,proto3,oneof" json:"at_risk_ms,omitempty"`
+	// The continuous backup, if it has been taken, and then the separate backups, newest first.
+	Backups []*BackupSummary `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"`
+	// The value of `backup.interval.ms`. 0: it is off, or the cluster has no archive.
+	IntervalMs uint64 `protobuf:"varint,3,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
+	// True if the continuous backup is older than its interval explains.
+	IsOverdue bool `protobuf:"varint,4,opt,name=is_overdue,json=isOverdue,proto3" json:"is_overdue,omitempty"`
+	// Why the last round of the continuous backup failed, or was incomplete.
+	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The deleted topics in the continuous backup that the caller may describe.
+	DeletedTopics []*RestorableTopic `protobuf:"bytes,6,rep,name=deleted_topics,json=deletedTopics,proto3" json:"deleted_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeBackupsResponse) Reset() {
+	*x = DescribeBackupsResponse{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeBackupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeBackupsResponse) ProtoMessage() {}
+
+func (x *DescribeBackupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeBackupsResponse.ProtoReflect.Descriptor instead.
+func (*DescribeBackupsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DescribeBackupsResponse) GetAtRiskMs() uint64 {
+	if x != nil && x.AtRiskMs != nil {
+		return *x.AtRiskMs
+	}
+	return 0
+}
+
+func (x *DescribeBackupsResponse) GetBackups() []*BackupSummary {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *DescribeBackupsResponse) GetIntervalMs() uint64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
+func (x *DescribeBackupsResponse) GetIsOverdue() bool {
+	if x != nil {
+		return x.IsOverdue
+	}
+	return false
+}
+
+func (x *DescribeBackupsResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *DescribeBackupsResponse) GetDeletedTopics() []*RestorableTopic {
+	if x != nil {
+		return x.DeletedTopics
+	}
+	return nil
+}
+
+// The newest backup at one URL.
+type BackupSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL from which it can be restored.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// True for the backup in the cluster's archive.
+	IsContinuous bool `protobuf:"varint,2,opt,name=is_continuous,json=isContinuous,proto3" json:"is_continuous,omitempty"`
+	// When it was taken, milliseconds since 1970 UTC. 0: its first run has not finished.
+	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Size of its records, including the objects that it shares with the archive. Unset for a separate backup.
+	SizeBytes *uint64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3,oneof" json:"size_bytes,omitempty"`
+	// True if it may still have records that were erased from the cluster.
+	HasErasedRecords bool `protobuf:"varint,5,opt,name=has_erased_records,json=hasErasedRecords,proto3" json:"has_erased_records,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *BackupSummary) Reset() {
+	*x = BackupSummary{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupSummary) ProtoMessage() {}
+
+func (x *BackupSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupSummary.ProtoReflect.Descriptor instead.
+func (*BackupSummary) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *BackupSummary) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *BackupSummary) GetIsContinuous() bool {
+	if x != nil {
+		return x.IsContinuous
+	}
+	return false
+}
+
+func (x *BackupSummary) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *BackupSummary) GetSizeBytes() uint64 {
+	if x != nil && x.SizeBytes != nil {
+		return *x.SizeBytes
+	}
+	return 0
+}
+
+func (x *BackupSummary) GetHasErasedRecords() bool {
+	if x != nil {
+		return x.HasErasedRecords
+	}
+	return false
+}
+
+// A deleted topic that can be restored.
+type RestorableTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Size of its records.
+	SizeBytes uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// When it leaves the backup, milliseconds since 1970 UTC.
+	ExpiryMs      int64 `protobuf:"varint,3,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestorableTopic) Reset() {
+	*x = RestorableTopic{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestorableTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestorableTopic) ProtoMessage() {}
+
+func (x *RestorableTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestorableTopic.ProtoReflect.Descriptor instead.
+func (*RestorableTopic) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RestorableTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestorableTopic) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *RestorableTopic) GetExpiryMs() int64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
 var File_millstream_v1_monitoring_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\n" +
 	"&millstream/v1/monitoring_service.proto\x12\rmillstream.v1\"\x17\n" +
-	"\x15DescribeHealthRequest\"\xa7\x04\n" +
+	"\x15DescribeHealthRequest\"\xe2\x04\n" +
 	"\x16DescribeHealthResponse\x123\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x1b.millstream.v1.HealthStatusR\x06status\x128\n" +
 	"\bfindings\x18\x02 \x03(\v2\x1c.millstream.v1.HealthFindingR\bfindings\x12\x1f\n" +
@@ -1518,11 +1801,13 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\fbroker_count\x18\x05 \x01(\rH\x00R\vbrokerCount\x88\x01\x01\x120\n" +
 	"\x11coordinator_count\x18\x06 \x01(\rH\x01R\x10coordinatorCount\x88\x01\x01\x12A\n" +
 	"\x1aleaderless_partition_count\x18\a \x01(\rH\x02R\x18leaderlessPartitionCount\x88\x01\x01\x12L\n" +
-	" under_replicated_partition_count\x18\b \x01(\rH\x03R\x1dunderReplicatedPartitionCount\x88\x01\x01B\x0f\n" +
+	" under_replicated_partition_count\x18\b \x01(\rH\x03R\x1dunderReplicatedPartitionCount\x88\x01\x01\x12'\n" +
+	"\rbackup_age_ms\x18\t \x01(\x04H\x04R\vbackupAgeMs\x88\x01\x01B\x0f\n" +
 	"\r_broker_countB\x14\n" +
 	"\x12_coordinator_countB\x1d\n" +
 	"\x1b_leaderless_partition_countB#\n" +
-	"!_under_replicated_partition_count\"\xa3\x01\n" +
+	"!_under_replicated_partition_countB\x10\n" +
+	"\x0e_backup_age_ms\"\xa3\x01\n" +
 	"\rHealthFinding\x123\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x1b.millstream.v1.HealthStatusR\x06status\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x19\n" +
@@ -1633,7 +1918,32 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\aapplied\x18\x02 \x01(\x03R\aapplied\x12\x1e\n" +
 	"\n" +
 	"configured\x18\x03 \x01(\x03R\n" +
-	"configured*z\n" +
+	"configured\"\x18\n" +
+	"\x16DescribeBackupsRequest\"\xa4\x02\n" +
+	"\x17DescribeBackupsResponse\x12!\n" +
+	"\n" +
+	"at_risk_ms\x18\x01 \x01(\x04H\x00R\batRiskMs\x88\x01\x01\x126\n" +
+	"\abackups\x18\x02 \x03(\v2\x1c.millstream.v1.BackupSummaryR\abackups\x12\x1f\n" +
+	"\vinterval_ms\x18\x03 \x01(\x04R\n" +
+	"intervalMs\x12\x1d\n" +
+	"\n" +
+	"is_overdue\x18\x04 \x01(\bR\tisOverdue\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12E\n" +
+	"\x0edeleted_topics\x18\x06 \x03(\v2\x1e.millstream.v1.RestorableTopicR\rdeletedTopicsB\r\n" +
+	"\v_at_risk_ms\"\xc0\x01\n" +
+	"\rBackupSummary\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12#\n" +
+	"\ris_continuous\x18\x02 \x01(\bR\fisContinuous\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\"\n" +
+	"\n" +
+	"size_bytes\x18\x04 \x01(\x04H\x00R\tsizeBytes\x88\x01\x01\x12,\n" +
+	"\x12has_erased_records\x18\x05 \x01(\bR\x10hasErasedRecordsB\r\n" +
+	"\v_size_bytes\"a\n" +
+	"\x0fRestorableTopic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12\x1b\n" +
+	"\texpiry_ms\x18\x03 \x01(\x03R\bexpiryMs*z\n" +
 	"\fHealthStatus\x12\x1d\n" +
 	"\x19HEALTH_STATUS_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10HEALTH_STATUS_OK\x10\x01\x12\x19\n" +
@@ -1644,11 +1954,12 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\x14ARCHIVE_STATE_ACTIVE\x10\x01\x12\x18\n" +
 	"\x14ARCHIVE_STATE_PAUSED\x10\x02\x12\x18\n" +
 	"\x14ARCHIVE_STATE_BEHIND\x10\x03\x12\x19\n" +
-	"\x15ARCHIVE_STATE_STOPPED\x10\x042\xc4\x03\n" +
+	"\x15ARCHIVE_STATE_STOPPED\x10\x042\xab\x04\n" +
 	"\x11MonitoringService\x12b\n" +
 	"\x0eDescribeHealth\x12$.millstream.v1.DescribeHealthRequest\x1a%.millstream.v1.DescribeHealthResponse\"\x03\x90\x02\x01\x12n\n" +
 	"\x12DescribeTopicUsage\x12(.millstream.v1.DescribeTopicUsageRequest\x1a).millstream.v1.DescribeTopicUsageResponse\"\x03\x90\x02\x01\x12q\n" +
-	"\x13DescribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01\x12h\n" +
+	"\x13DescribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01\x12e\n" +
+	"\x0fDescribeBackups\x12%.millstream.v1.DescribeBackupsRequest\x1a&.millstream.v1.DescribeBackupsResponse\"\x03\x90\x02\x01\x12h\n" +
 	"\x10PreviewRetention\x12&.millstream.v1.PreviewRetentionRequest\x1a'.millstream.v1.PreviewRetentionResponse\"\x03\x90\x02\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
@@ -1665,7 +1976,7 @@ func file_millstream_v1_monitoring_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_monitoring_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_millstream_v1_monitoring_service_proto_goTypes = []any{
 	(HealthStatus)(0),                   // 0: millstream.v1.HealthStatus
 	(ArchiveState)(0),                   // 1: millstream.v1.ArchiveState
@@ -1687,7 +1998,11 @@ var file_millstream_v1_monitoring_service_proto_goTypes = []any{
 	(*PreviewRetentionResponse)(nil),    // 17: millstream.v1.PreviewRetentionResponse
 	(*TopicDeletion)(nil),               // 18: millstream.v1.TopicDeletion
 	(*PendingRetention)(nil),            // 19: millstream.v1.PendingRetention
-	nil,                                 // 20: millstream.v1.PreviewRetentionRequest.SetEntry
+	(*DescribeBackupsRequest)(nil),      // 20: millstream.v1.DescribeBackupsRequest
+	(*DescribeBackupsResponse)(nil),     // 21: millstream.v1.DescribeBackupsResponse
+	(*BackupSummary)(nil),               // 22: millstream.v1.BackupSummary
+	(*RestorableTopic)(nil),             // 23: millstream.v1.RestorableTopic
+	nil,                                 // 24: millstream.v1.PreviewRetentionRequest.SetEntry
 }
 var file_millstream_v1_monitoring_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.DescribeHealthResponse.status:type_name -> millstream.v1.HealthStatus
@@ -1704,22 +2019,26 @@ var file_millstream_v1_monitoring_service_proto_depIdxs = []int32{
 	5,  // 11: millstream.v1.BrokerUsage.traffic:type_name -> millstream.v1.Traffic
 	15, // 12: millstream.v1.BrokerUsage.history:type_name -> millstream.v1.TrafficSample
 	5,  // 13: millstream.v1.TrafficSample.traffic:type_name -> millstream.v1.Traffic
-	20, // 14: millstream.v1.PreviewRetentionRequest.set:type_name -> millstream.v1.PreviewRetentionRequest.SetEntry
+	24, // 14: millstream.v1.PreviewRetentionRequest.set:type_name -> millstream.v1.PreviewRetentionRequest.SetEntry
 	18, // 15: millstream.v1.PreviewRetentionResponse.topics:type_name -> millstream.v1.TopicDeletion
 	19, // 16: millstream.v1.PreviewRetentionResponse.pending:type_name -> millstream.v1.PendingRetention
-	2,  // 17: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
-	6,  // 18: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
-	12, // 19: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
-	16, // 20: millstream.v1.MonitoringService.PreviewRetention:input_type -> millstream.v1.PreviewRetentionRequest
-	3,  // 21: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
-	7,  // 22: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
-	13, // 23: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
-	17, // 24: millstream.v1.MonitoringService.PreviewRetention:output_type -> millstream.v1.PreviewRetentionResponse
-	21, // [21:25] is the sub-list for method output_type
-	17, // [17:21] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	22, // 17: millstream.v1.DescribeBackupsResponse.backups:type_name -> millstream.v1.BackupSummary
+	23, // 18: millstream.v1.DescribeBackupsResponse.deleted_topics:type_name -> millstream.v1.RestorableTopic
+	2,  // 19: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
+	6,  // 20: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
+	12, // 21: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
+	20, // 22: millstream.v1.MonitoringService.DescribeBackups:input_type -> millstream.v1.DescribeBackupsRequest
+	16, // 23: millstream.v1.MonitoringService.PreviewRetention:input_type -> millstream.v1.PreviewRetentionRequest
+	3,  // 24: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
+	7,  // 25: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
+	13, // 26: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
+	21, // 27: millstream.v1.MonitoringService.DescribeBackups:output_type -> millstream.v1.DescribeBackupsResponse
+	17, // 28: millstream.v1.MonitoringService.PreviewRetention:output_type -> millstream.v1.PreviewRetentionResponse
+	24, // [24:29] is the sub-list for method output_type
+	19, // [19:24] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_monitoring_service_proto_init() }
@@ -1731,13 +2050,15 @@ func file_millstream_v1_monitoring_service_proto_init() {
 	file_millstream_v1_monitoring_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_millstream_v1_monitoring_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_millstream_v1_monitoring_service_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_monitoring_service_proto_rawDesc), len(file_millstream_v1_monitoring_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

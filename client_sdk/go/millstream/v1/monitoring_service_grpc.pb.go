@@ -24,6 +24,7 @@ const (
 	MonitoringService_DescribeHealth_FullMethodName      = "/millstream.v1.MonitoringService/DescribeHealth"
 	MonitoringService_DescribeTopicUsage_FullMethodName  = "/millstream.v1.MonitoringService/DescribeTopicUsage"
 	MonitoringService_DescribeBrokerUsage_FullMethodName = "/millstream.v1.MonitoringService/DescribeBrokerUsage"
+	MonitoringService_DescribeBackups_FullMethodName     = "/millstream.v1.MonitoringService/DescribeBackups"
 	MonitoringService_PreviewRetention_FullMethodName    = "/millstream.v1.MonitoringService/PreviewRetention"
 )
 
@@ -41,6 +42,8 @@ type MonitoringServiceClient interface {
 	DescribeTopicUsage(ctx context.Context, in *DescribeTopicUsageRequest, opts ...grpc.CallOption) (*DescribeTopicUsageResponse, error)
 	// Describes the disk and the recent traffic of every broker.
 	DescribeBrokerUsage(ctx context.Context, in *DescribeBrokerUsageRequest, opts ...grpc.CallOption) (*DescribeBrokerUsageResponse, error)
+	// Describes the backups of the cluster, and how much the loss of all disks would lose.
+	DescribeBackups(ctx context.Context, in *DescribeBackupsRequest, opts ...grpc.CallOption) (*DescribeBackupsResponse, error)
 	// Estimates how many records retention would delete after a change of a topic's settings, or after
 	// `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	PreviewRetention(ctx context.Context, in *PreviewRetentionRequest, opts ...grpc.CallOption) (*PreviewRetentionResponse, error)
@@ -84,6 +87,16 @@ func (c *monitoringServiceClient) DescribeBrokerUsage(ctx context.Context, in *D
 	return out, nil
 }
 
+func (c *monitoringServiceClient) DescribeBackups(ctx context.Context, in *DescribeBackupsRequest, opts ...grpc.CallOption) (*DescribeBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeBackupsResponse)
+	err := c.cc.Invoke(ctx, MonitoringService_DescribeBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *monitoringServiceClient) PreviewRetention(ctx context.Context, in *PreviewRetentionRequest, opts ...grpc.CallOption) (*PreviewRetentionResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PreviewRetentionResponse)
@@ -108,6 +121,8 @@ type MonitoringServiceServer interface {
 	DescribeTopicUsage(context.Context, *DescribeTopicUsageRequest) (*DescribeTopicUsageResponse, error)
 	// Describes the disk and the recent traffic of every broker.
 	DescribeBrokerUsage(context.Context, *DescribeBrokerUsageRequest) (*DescribeBrokerUsageResponse, error)
+	// Describes the backups of the cluster, and how much the loss of all disks would lose.
+	DescribeBackups(context.Context, *DescribeBackupsRequest) (*DescribeBackupsResponse, error)
 	// Estimates how many records retention would delete after a change of a topic's settings, or after
 	// `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	PreviewRetention(context.Context, *PreviewRetentionRequest) (*PreviewRetentionResponse, error)
@@ -129,6 +144,9 @@ func (UnimplementedMonitoringServiceServer) DescribeTopicUsage(context.Context, 
 }
 func (UnimplementedMonitoringServiceServer) DescribeBrokerUsage(context.Context, *DescribeBrokerUsageRequest) (*DescribeBrokerUsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeBrokerUsage not implemented")
+}
+func (UnimplementedMonitoringServiceServer) DescribeBackups(context.Context, *DescribeBackupsRequest) (*DescribeBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeBackups not implemented")
 }
 func (UnimplementedMonitoringServiceServer) PreviewRetention(context.Context, *PreviewRetentionRequest) (*PreviewRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PreviewRetention not implemented")
@@ -208,6 +226,24 @@ func _MonitoringService_DescribeBrokerUsage_Handler(srv interface{}, ctx context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MonitoringService_DescribeBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MonitoringServiceServer).DescribeBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MonitoringService_DescribeBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MonitoringServiceServer).DescribeBackups(ctx, req.(*DescribeBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MonitoringService_PreviewRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PreviewRetentionRequest)
 	if err := dec(in); err != nil {
@@ -244,6 +280,10 @@ var MonitoringService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeBrokerUsage",
 			Handler:    _MonitoringService_DescribeBrokerUsage_Handler,
+		},
+		{
+			MethodName: "DescribeBackups",
+			Handler:    _MonitoringService_DescribeBackups_Handler,
 		},
 		{
 			MethodName: "PreviewRetention",

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/monitoring_service.proto.
  */
 export const file_millstream_v1_monitoring_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QioQMKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEhkKDGJyb2tlcl9jb3VudBgFIAEoDUgAiAEBEh4KEWNvb3JkaW5hdG9yX2NvdW50GAYgASgNSAGIAQESJwoabGVhZGVybGVzc19wYXJ0aXRpb25fY291bnQYByABKA1IAogBARItCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgIIAEoDUgDiAEBQg8KDV9icm9rZXJfY291bnRCFAoSX2Nvb3JkaW5hdG9yX2NvdW50Qh0KG19sZWFkZXJsZXNzX3BhcnRpdGlvbl9jb3VudEIjCiFfdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQifAoNSGVhbHRoRmluZGluZxIrCgZzdGF0dXMYASABKA4yGy5taWxsc3RyZWFtLnYxLkhlYWx0aFN0YXR1cxIMCgR0ZXh0GAIgASgJEhAKCG5vZGVfaWRzGAMgAygNEhAKCGFkdmlzb3J5GAQgASgIEgwKBGNvZGUYBSABKAkiVAoHVHJhZmZpYxIYChByZWNvcmRzX2luX3Blcl9zGAEgASgBEhYKDmJ5dGVzX2luX3Blcl9zGAIgASgBEhcKD2J5dGVzX291dF9wZXJfcxgDIAEoASJHChlEZXNjcmliZVRvcGljVXNhZ2VSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAiABKAgieAoaRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2USKQoGdG9waWNzGAEgAygLMhkubWlsbHN0cmVhbS52MS5Ub3BpY1VzYWdlEhoKEm1pc3NpbmdfYnJva2VyX2lkcxgCIAMoDRITCgthcmNoaXZlX3VybBgDIAEoCSKsAwoKVG9waWNVc2FnZRIMCgRuYW1lGAEgASgJEhAKCGludGVybmFsGAIgASgIEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKA0SHwoXb2ZmbGluZV9wYXJ0aXRpb25fY291bnQYBSABKA0SKAogdW5kZXJfcmVwbGljYXRlZF9wYXJ0aXRpb25fY291bnQYBiABKA0SEgoKc2l6ZV9ieXRlcxgHIAEoBBISCgpkaXNrX2J5dGVzGAggASgEEhQKDHJlY29yZF9jb3VudBgJIAEoBBInCgd0cmFmZmljGAogASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljEjEKCnBhcnRpdGlvbnMYCyADKAsyHS5taWxsc3RyZWFtLnYxLlBhcnRpdGlvblVzYWdlEhkKEXNlYWxlZF9kaXNrX2J5dGVzGAwgASgEEhsKE3NlYWxlZF9yZWNvcmRfYnl0ZXMYDSABKAQSLAoHYXJjaGl2ZRgOIAEoCzIbLm1pbGxzdHJlYW0udjEuQXJjaGl2ZVVzYWdlIuMBCgxBcmNoaXZlVXNhZ2USEgoKc2l6ZV9ieXRlcxgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKAQSGgoNYmFja2xvZ19ieXRlcxgDIAEoBEgAiAEBEhMKBmxhZ19tcxgEIAEoBEgBiAEBEioKBXN0YXRlGAUgASgOMhsubWlsbHN0cmVhbS52MS5BcmNoaXZlU3RhdGUSDwoHcHJvYmxlbRgGIAEoCRIeChZzdG9yZXNfZGVsZXRlZF9yZWNvcmRzGAcgASgIQhAKDl9iYWNrbG9nX2J5dGVzQgkKB19sYWdfbXMi1AIKDlBhcnRpdGlvblVzYWdlEhEKCXBhcnRpdGlvbhgBIAEoDRIdChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGwoOaGlnaF93YXRlcm1hcmsYAyABKARIAYgBARItCghyZXBsaWNhcxgEIAMoCzIbLm1pbGxzdHJlYW0udjEuUmVwbGljYVVzYWdlEiwKB2FyY2hpdmUYBSABKAsyGy5taWxsc3RyZWFtLnYxLkFyY2hpdmVVc2FnZRIfChJsb2NhbF9zdGFydF9vZmZzZXQYBiABKARIAogBARIfChJhcmNoaXZlX2VuZF9vZmZzZXQYByABKARIA4gBAUITChFfbG9nX3N0YXJ0X29mZnNldEIRCg9faGlnaF93YXRlcm1hcmtCFQoTX2xvY2FsX3N0YXJ0X29mZnNldEIVChNfYXJjaGl2ZV9lbmRfb2Zmc2V0ItEBCgxSZXBsaWNhVXNhZ2USDwoHbm9kZV9pZBgBIAEoDRIXCgpzaXplX2J5dGVzGAIgASgESACIAQESGAoLbGFnX3JlY29yZHMYAyABKARIAYgBARITCgZsYWdfbXMYBCABKARIAogBARIjChZzdG9yZXNfZGVsZXRlZF9yZWNvcmRzGAUgASgISAOIAQFCDQoLX3NpemVfYnl0ZXNCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXNCGQoXX3N0b3Jlc19kZWxldGVkX3JlY29yZHMiHAoaRGVzY3JpYmVCcm9rZXJVc2FnZVJlcXVlc3QiSgobRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlEisKB2Jyb2tlcnMYASADKAsyGi5taWxsc3RyZWFtLnYxLkJyb2tlclVzYWdlIs0BCgtCcm9rZXJVc2FnZRIPCgdub2RlX2lkGAEgASgNEg8KB2ZhaWx1cmUYAiABKAkSGAoQZGlza190b3RhbF9ieXRlcxgDIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYBCABKAQSEQoJbG9nX2J5dGVzGAUgASgEEicKB3RyYWZmaWMYBiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSLQoHaGlzdG9yeRgHIAMoCzIcLm1pbGxzdHJlYW0udjEuVHJhZmZpY1NhbXBsZSJOCg1UcmFmZmljU2FtcGxlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxInCgd0cmFmZmljGAIgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljIqEBChdQcmV2aWV3UmV0ZW50aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRI8CgNzZXQYAiADKAsyLy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXF1ZXN0LlNldEVudHJ5Eg0KBXVuc2V0GAMgAygJGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEilgEKGFByZXZpZXdSZXRlbnRpb25SZXNwb25zZRIsCgZ0b3BpY3MYASADKAsyHC5taWxsc3RyZWFtLnYxLlRvcGljRGVsZXRpb24SMAoHcGVuZGluZxgCIAMoCzIfLm1pbGxzdHJlYW0udjEuUGVuZGluZ1JldGVudGlvbhIaChJoaWRkZW5fdG9waWNfY291bnQYAyABKA0iaQoNVG9waWNEZWxldGlvbhINCgV0b3BpYxgBIAEoCRIUCgxyZWNvcmRfY291bnQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBIfChdtaXNzaW5nX3BhcnRpdGlvbl9jb3VudBgEIAEoDSJIChBQZW5kaW5nUmV0ZW50aW9uEg8KB3NldHRpbmcYASABKAkSDwoHYXBwbGllZBgCIAEoAxISCgpjb25maWd1cmVkGAMgASgDKnoKDEhlYWx0aFN0YXR1cxIdChlIRUFMVEhfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFAoQSEVBTFRIX1NUQVRVU19PSxABEhkKFUhFQUxUSF9TVEFUVVNfV0FSTklORxACEhoKFkhFQUxUSF9TVEFUVVNfQ1JJVElDQUwQAyqWAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRBUkNISVZFX1NUQVRFX0FDVElWRRABEhgKFEFSQ0hJVkVfU1RBVEVfUEFVU0VEEAISGAoUQVJDSElWRV9TVEFURV9CRUhJTkQQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBDLEAwoRTW9uaXRvcmluZ1NlcnZpY2USYgoORGVzY3JpYmVIZWFsdGgSJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlSGVhbHRoUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVIZWFsdGhSZXNwb25zZSIDkAIBEm4KEkRlc2NyaWJlVG9waWNVc2FnZRIoLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2UiA5ACARJxChNEZXNjcmliZUJyb2tlclVzYWdlEikubWlsbHN0cmVhbS52MS5EZXNjcmliZUJyb2tlclVzYWdlUmVxdWVzdBoqLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlIgOQAgESaAoQUHJldmlld1JldGVudGlvbhImLm1pbGxzdHJlYW0udjEuUHJldmlld1JldGVudGlvblJlcXVlc3QaJy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
+  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QizwMKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEhkKDGJyb2tlcl9jb3VudBgFIAEoDUgAiAEBEh4KEWNvb3JkaW5hdG9yX2NvdW50GAYgASgNSAGIAQESJwoabGVhZGVybGVzc19wYXJ0aXRpb25fY291bnQYByABKA1IAogBARItCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgIIAEoDUgDiAEBEhoKDWJhY2t1cF9hZ2VfbXMYCSABKARIBIgBAUIPCg1fYnJva2VyX2NvdW50QhQKEl9jb29yZGluYXRvcl9jb3VudEIdChtfbGVhZGVybGVzc19wYXJ0aXRpb25fY291bnRCIwohX3VuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9uX2NvdW50QhAKDl9iYWNrdXBfYWdlX21zInwKDUhlYWx0aEZpbmRpbmcSKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSDAoEdGV4dBgCIAEoCRIQCghub2RlX2lkcxgDIAMoDRIQCghhZHZpc29yeRgEIAEoCBIMCgRjb2RlGAUgASgJIlQKB1RyYWZmaWMSGAoQcmVjb3Jkc19pbl9wZXJfcxgBIAEoARIWCg5ieXRlc19pbl9wZXJfcxgCIAEoARIXCg9ieXRlc19vdXRfcGVyX3MYAyABKAEiRwoZRGVzY3JpYmVUb3BpY1VzYWdlUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAIgASgIIngKGkRlc2NyaWJlVG9waWNVc2FnZVJlc3BvbnNlEikKBnRvcGljcxgBIAMoCzIZLm1pbGxzdHJlYW0udjEuVG9waWNVc2FnZRIaChJtaXNzaW5nX2Jyb2tlcl9pZHMYAiADKA0SEwoLYXJjaGl2ZV91cmwYAyABKAkirAMKClRvcGljVXNhZ2USDAoEbmFtZRgBIAEoCRIQCghpbnRlcm5hbBgCIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0SGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgNEh8KF29mZmxpbmVfcGFydGl0aW9uX2NvdW50GAUgASgNEigKIHVuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9uX2NvdW50GAYgASgNEhIKCnNpemVfYnl0ZXMYByABKAQSEgoKZGlza19ieXRlcxgIIAEoBBIUCgxyZWNvcmRfY291bnQYCSABKAQSJwoHdHJhZmZpYxgKIAEoCzIWLm1pbGxzdHJlYW0udjEuVHJhZmZpYxIxCgpwYXJ0aXRpb25zGAsgAygLMh0ubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25Vc2FnZRIZChFzZWFsZWRfZGlza19ieXRlcxgMIAEoBBIbChNzZWFsZWRfcmVjb3JkX2J5dGVzGA0gASgEEiwKB2FyY2hpdmUYDiABKAsyGy5taWxsc3RyZWFtLnYxLkFyY2hpdmVVc2FnZSLjAQoMQXJjaGl2ZVVzYWdlEhIKCnNpemVfYnl0ZXMYASABKAQSFAoMcmVjb3JkX2NvdW50GAIgASgEEhoKDWJhY2tsb2dfYnl0ZXMYAyABKARIAIgBARITCgZsYWdfbXMYBCABKARIAYgBARIqCgVzdGF0ZRgFIAEoDjIbLm1pbGxzdHJlYW0udjEuQXJjaGl2ZVN0YXRlEg8KB3Byb2JsZW0YBiABKAkSHgoWc3RvcmVzX2RlbGV0ZWRfcmVjb3JkcxgHIAEoCEIQCg5fYmFja2xvZ19ieXRlc0IJCgdfbGFnX21zItQCCg5QYXJ0aXRpb25Vc2FnZRIRCglwYXJ0aXRpb24YASABKA0SHQoQbG9nX3N0YXJ0X29mZnNldBgCIAEoBEgAiAEBEhsKDmhpZ2hfd2F0ZXJtYXJrGAMgASgESAGIAQESLQoIcmVwbGljYXMYBCADKAsyGy5taWxsc3RyZWFtLnYxLlJlcGxpY2FVc2FnZRIsCgdhcmNoaXZlGAUgASgLMhsubWlsbHN0cmVhbS52MS5BcmNoaXZlVXNhZ2USHwoSbG9jYWxfc3RhcnRfb2Zmc2V0GAYgASgESAKIAQESHwoSYXJjaGl2ZV9lbmRfb2Zmc2V0GAcgASgESAOIAQFCEwoRX2xvZ19zdGFydF9vZmZzZXRCEQoPX2hpZ2hfd2F0ZXJtYXJrQhUKE19sb2NhbF9zdGFydF9vZmZzZXRCFQoTX2FyY2hpdmVfZW5kX29mZnNldCLRAQoMUmVwbGljYVVzYWdlEg8KB25vZGVfaWQYASABKA0SFwoKc2l6ZV9ieXRlcxgCIAEoBEgAiAEBEhgKC2xhZ19yZWNvcmRzGAMgASgESAGIAQESEwoGbGFnX21zGAQgASgESAKIAQESIwoWc3RvcmVzX2RlbGV0ZWRfcmVjb3JkcxgFIAEoCEgDiAEBQg0KC19zaXplX2J5dGVzQg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zQhkKF19zdG9yZXNfZGVsZXRlZF9yZWNvcmRzIhwKGkRlc2NyaWJlQnJva2VyVXNhZ2VSZXF1ZXN0IkoKG0Rlc2NyaWJlQnJva2VyVXNhZ2VSZXNwb25zZRIrCgdicm9rZXJzGAEgAygLMhoubWlsbHN0cmVhbS52MS5Ccm9rZXJVc2FnZSLNAQoLQnJva2VyVXNhZ2USDwoHbm9kZV9pZBgBIAEoDRIPCgdmYWlsdXJlGAIgASgJEhgKEGRpc2tfdG90YWxfYnl0ZXMYAyABKAQSFwoPZGlza19mcmVlX2J5dGVzGAQgASgEEhEKCWxvZ19ieXRlcxgFIAEoBBInCgd0cmFmZmljGAYgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljEi0KB2hpc3RvcnkYByADKAsyHC5taWxsc3RyZWFtLnYxLlRyYWZmaWNTYW1wbGUiTgoNVHJhZmZpY1NhbXBsZRIUCgx0aW1lc3RhbXBfbXMYASABKAMSJwoHdHJhZmZpYxgCIAEoCzIWLm1pbGxzdHJlYW0udjEuVHJhZmZpYyKhAQoXUHJldmlld1JldGVudGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSPAoDc2V0GAIgAygLMi8ubWlsbHN0cmVhbS52MS5QcmV2aWV3UmV0ZW50aW9uUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRoqCghTZXRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIpYBChhQcmV2aWV3UmV0ZW50aW9uUmVzcG9uc2USLAoGdG9waWNzGAEgAygLMhwubWlsbHN0cmVhbS52MS5Ub3BpY0RlbGV0aW9uEjAKB3BlbmRpbmcYAiADKAsyHy5taWxsc3RyZWFtLnYxLlBlbmRpbmdSZXRlbnRpb24SGgoSaGlkZGVuX3RvcGljX2NvdW50GAMgASgNImkKDVRvcGljRGVsZXRpb24SDQoFdG9waWMYASABKAkSFAoMcmVjb3JkX2NvdW50GAIgASgEEhIKCnNpemVfYnl0ZXMYAyABKAQSHwoXbWlzc2luZ19wYXJ0aXRpb25fY291bnQYBCABKA0iSAoQUGVuZGluZ1JldGVudGlvbhIPCgdzZXR0aW5nGAEgASgJEg8KB2FwcGxpZWQYAiABKAMSEgoKY29uZmlndXJlZBgDIAEoAyIYChZEZXNjcmliZUJhY2t1cHNSZXF1ZXN0IuIBChdEZXNjcmliZUJhY2t1cHNSZXNwb25zZRIXCgphdF9yaXNrX21zGAEgASgESACIAQESLQoHYmFja3VwcxgCIAMoCzIcLm1pbGxzdHJlYW0udjEuQmFja3VwU3VtbWFyeRITCgtpbnRlcnZhbF9tcxgDIAEoBBISCgppc19vdmVyZHVlGAQgASgIEg8KB3Byb2JsZW0YBSABKAkSNgoOZGVsZXRlZF90b3BpY3MYBiADKAsyHi5taWxsc3RyZWFtLnYxLlJlc3RvcmFibGVUb3BpY0INCgtfYXRfcmlza19tcyKIAQoNQmFja3VwU3VtbWFyeRILCgN1cmwYASABKAkSFQoNaXNfY29udGludW91cxgCIAEoCBIPCgd0aW1lX21zGAMgASgDEhcKCnNpemVfYnl0ZXMYBCABKARIAIgBARIaChJoYXNfZXJhc2VkX3JlY29yZHMYBSABKAhCDQoLX3NpemVfYnl0ZXMiRgoPUmVzdG9yYWJsZVRvcGljEgwKBG5hbWUYASABKAkSEgoKc2l6ZV9ieXRlcxgCIAEoBBIRCglleHBpcnlfbXMYAyABKAMqegoMSGVhbHRoU3RhdHVzEh0KGUhFQUxUSF9TVEFUVVNfVU5TUEVDSUZJRUQQABIUChBIRUFMVEhfU1RBVFVTX09LEAESGQoVSEVBTFRIX1NUQVRVU19XQVJOSU5HEAISGgoWSEVBTFRIX1NUQVRVU19DUklUSUNBTBADKpYBCgxBcmNoaXZlU3RhdGUSHQoZQVJDSElWRV9TVEFURV9VTlNQRUNJRklFRBAAEhgKFEFSQ0hJVkVfU1RBVEVfQUNUSVZFEAESGAoUQVJDSElWRV9TVEFURV9QQVVTRUQQAhIYChRBUkNISVZFX1NUQVRFX0JFSElORBADEhkKFUFSQ0hJVkVfU1RBVEVfU1RPUFBFRBAEMqsEChFNb25pdG9yaW5nU2VydmljZRJiCg5EZXNjcmliZUhlYWx0aBIkLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVIZWFsdGhSZXF1ZXN0GiUubWlsbHN0cmVhbS52MS5EZXNjcmliZUhlYWx0aFJlc3BvbnNlIgOQAgESbgoSRGVzY3JpYmVUb3BpY1VzYWdlEigubWlsbHN0cmVhbS52MS5EZXNjcmliZVRvcGljVXNhZ2VSZXF1ZXN0GikubWlsbHN0cmVhbS52MS5EZXNjcmliZVRvcGljVXNhZ2VSZXNwb25zZSIDkAIBEnEKE0Rlc2NyaWJlQnJva2VyVXNhZ2USKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQnJva2VyVXNhZ2VSZXF1ZXN0GioubWlsbHN0cmVhbS52MS5EZXNjcmliZUJyb2tlclVzYWdlUmVzcG9uc2UiA5ACARJlCg9EZXNjcmliZUJhY2t1cHMSJS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQmFja3Vwc1JlcXVlc3QaJi5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQmFja3Vwc1Jlc3BvbnNlIgOQAgESaAoQUHJldmlld1JldGVudGlvbhImLm1pbGxzdHJlYW0udjEuUHJldmlld1JldGVudGlvblJlcXVlc3QaJy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * Requests the health of the cluster.
@@ -90,6 +90,13 @@ export type DescribeHealthResponse = Message<"millstream.v1.DescribeHealthRespon
    * @generated from field: optional uint32 under_replicated_partition_count = 8;
    */
   underReplicatedPartitionCount?: number;
+
+  /**
+   * Age of the newest complete backup, in milliseconds. Unset: there is none.
+   *
+   * @generated from field: optional uint64 backup_age_ms = 9;
+   */
+  backupAgeMs?: bigint;
 };
 
 /**
@@ -811,6 +818,161 @@ export const PendingRetentionSchema: GenMessage<PendingRetention> = /*@__PURE__*
   messageDesc(file_millstream_v1_monitoring_service, 17);
 
 /**
+ * Requests the state of the backups.
+ *
+ * @generated from message millstream.v1.DescribeBackupsRequest
+ */
+export type DescribeBackupsRequest = Message<"millstream.v1.DescribeBackupsRequest"> & {
+};
+
+/**
+ * Describes the message millstream.v1.DescribeBackupsRequest.
+ * Use `create(DescribeBackupsRequestSchema)` to create a new message.
+ */
+export const DescribeBackupsRequestSchema: GenMessage<DescribeBackupsRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 18);
+
+/**
+ * The state of the backups.
+ *
+ * @generated from message millstream.v1.DescribeBackupsResponse
+ */
+export type DescribeBackupsResponse = Message<"millstream.v1.DescribeBackupsResponse"> & {
+  /**
+   * Age of the newest complete backup, in milliseconds. Unset: there is none.
+   *
+   * @generated from field: optional uint64 at_risk_ms = 1;
+   */
+  atRiskMs?: bigint;
+
+  /**
+   * The continuous backup, if it has been taken, and then the separate backups, newest first.
+   *
+   * @generated from field: repeated millstream.v1.BackupSummary backups = 2;
+   */
+  backups: BackupSummary[];
+
+  /**
+   * The value of `backup.interval.ms`. 0: it is off, or the cluster has no archive.
+   *
+   * @generated from field: uint64 interval_ms = 3;
+   */
+  intervalMs: bigint;
+
+  /**
+   * True if the continuous backup is older than its interval explains.
+   *
+   * @generated from field: bool is_overdue = 4;
+   */
+  isOverdue: boolean;
+
+  /**
+   * Why the last round of the continuous backup failed, or was incomplete.
+   *
+   * @generated from field: string problem = 5;
+   */
+  problem: string;
+
+  /**
+   * The deleted topics in the continuous backup that the caller may describe.
+   *
+   * @generated from field: repeated millstream.v1.RestorableTopic deleted_topics = 6;
+   */
+  deletedTopics: RestorableTopic[];
+};
+
+/**
+ * Describes the message millstream.v1.DescribeBackupsResponse.
+ * Use `create(DescribeBackupsResponseSchema)` to create a new message.
+ */
+export const DescribeBackupsResponseSchema: GenMessage<DescribeBackupsResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 19);
+
+/**
+ * The newest backup at one URL.
+ *
+ * @generated from message millstream.v1.BackupSummary
+ */
+export type BackupSummary = Message<"millstream.v1.BackupSummary"> & {
+  /**
+   * The URL from which it can be restored.
+   *
+   * @generated from field: string url = 1;
+   */
+  url: string;
+
+  /**
+   * True for the backup in the cluster's archive.
+   *
+   * @generated from field: bool is_continuous = 2;
+   */
+  isContinuous: boolean;
+
+  /**
+   * When it was taken, milliseconds since 1970 UTC. 0: its first run has not finished.
+   *
+   * @generated from field: int64 time_ms = 3;
+   */
+  timeMs: bigint;
+
+  /**
+   * Size of its records, including the objects that it shares with the archive. Unset for a separate backup.
+   *
+   * @generated from field: optional uint64 size_bytes = 4;
+   */
+  sizeBytes?: bigint;
+
+  /**
+   * True if it may still have records that were erased from the cluster.
+   *
+   * @generated from field: bool has_erased_records = 5;
+   */
+  hasErasedRecords: boolean;
+};
+
+/**
+ * Describes the message millstream.v1.BackupSummary.
+ * Use `create(BackupSummarySchema)` to create a new message.
+ */
+export const BackupSummarySchema: GenMessage<BackupSummary> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 20);
+
+/**
+ * A deleted topic that can be restored.
+ *
+ * @generated from message millstream.v1.RestorableTopic
+ */
+export type RestorableTopic = Message<"millstream.v1.RestorableTopic"> & {
+  /**
+   * Name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Size of its records.
+   *
+   * @generated from field: uint64 size_bytes = 2;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * When it leaves the backup, milliseconds since 1970 UTC.
+   *
+   * @generated from field: int64 expiry_ms = 3;
+   */
+  expiryMs: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.RestorableTopic.
+ * Use `create(RestorableTopicSchema)` to create a new message.
+ */
+export const RestorableTopicSchema: GenMessage<RestorableTopic> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 21);
+
+/**
  * How serious a problem is.
  *
  * @generated from enum millstream.v1.HealthStatus
@@ -936,6 +1098,16 @@ export const MonitoringService: GenService<{
     methodKind: "unary";
     input: typeof DescribeBrokerUsageRequestSchema;
     output: typeof DescribeBrokerUsageResponseSchema;
+  },
+  /**
+   * Describes the backups of the cluster, and how much the loss of all disks would lose.
+   *
+   * @generated from rpc millstream.v1.MonitoringService.DescribeBackups
+   */
+  describeBackups: {
+    methodKind: "unary";
+    input: typeof DescribeBackupsRequestSchema;
+    output: typeof DescribeBackupsResponseSchema;
   },
   /**
    * Estimates how many records retention would delete after a change of a topic's settings, or after
