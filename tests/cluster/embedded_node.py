@@ -92,6 +92,16 @@ class EmbeddedNode:
             time.sleep(_POLL_S)
         return time.monotonic() - begin
 
+    def launch(self) -> None:
+        """Start the node without waiting for it."""
+        self._process.start()
+
+    def is_ready(self) -> bool:
+        """Return whether the node is ready. Raises RuntimeError if it has exited."""
+        if not self._process.is_running:
+            raise RuntimeError("\n".join(["the node has exited:", *self._process.log_tail(20)]))
+        return is_ready("127.0.0.1", self.admin_port)
+
     def kill(self) -> None:
         """kill -9, and wait until it is gone."""
         self._process.kill()

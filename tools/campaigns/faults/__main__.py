@@ -8,6 +8,8 @@ Variables:
 - RATE: records per second for each writer.
 - TRANSACTIONS: ``0`` leaves out the clients that use transactions.
 - ARCHIVE: ``0`` leaves out the archive, which needs the program ``minio``.
+- BACKUPS: ``0`` leaves out backups, erasures and restores. So does a run whose fault classes only
+  measure unavailability, such as ``F1-leader``.
 - EDN: a file that receives the history of the topics with the strongest guarantees, in the format
   of ``jepsen.tests.kafka``.
 - FOLDER: where to keep all files. By default, they are kept only if the run fails.
@@ -27,7 +29,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tools.campaigns.faults.catalogue import choose
+from tools.campaigns.faults.catalogue import CLASSES_ALONE, choose
 from tools.campaigns.faults.disks import DisksForbidden, enter_own_namespace
 from tools.campaigns.faults.runner import Campaign, Plan
 from tools.campaigns.faults.verdict import Gaps, Verdict, void_reasons
@@ -69,6 +71,7 @@ def main() -> int:
         disks=disks,
         transactions=os.environ.get("TRANSACTIONS") != "0",
         archive=archive,
+        backups=os.environ.get("BACKUPS") != "0" and not set(chosen) <= set(CLASSES_ALONE),
         tamper=os.environ.get("FAULTS_TAMPER", ""),
         edn=Path(edn) if edn else None,
     )

@@ -1,12 +1,16 @@
 """Checks that the archive catches up, drops its garbage, and holds what consumers have read."""
 
+import asyncio
 from collections import Counter
 
 from millstream import TopicPartition
+from millstream_server.archive.store.errors import StoreError
 from tests.checker.archives import Manifest, garbage
 from tests.checker.clients.notes import Key
 from tests.checker.history import History
 from tests.checker.stored_logs import Entry
+from tools.campaigns.faults.backups.leaks import TIERED
+from tools.campaigns.faults.backups.points import backup_keys
 from tools.campaigns.faults.transaction_ends import ends
 from tools.campaigns.faults.world import TIERED_TOPICS, World
 
@@ -24,9 +28,12 @@ def archive_backlog(world: World) -> dict[str, int]:
     Raises MillstreamError."""
     try:
         manifests = _manifests(world)
-    except ValueError as error:  # A slow reader can outlast the campaign's short grace period.
+        of_leaks = world.archive.manifest(world.ids[TIERED], 0) if TIERED in world.ids else None
+        backed_up = asyncio.run(backup_keys(world.archive.bucket.open()))
+    except (ValueError, StoreError) as error:  # A slow reader can outlast the short grace period.
         return {str(error): 1}
-    left = Counter(garbage(world.archive.bucket.keys(), filter(None, manifests.values())))
+    keys = set(world.archive.bucket.keys()) - backed_up
+    left = Counter(garbage(keys, filter(None, (*manifests.values(), of_leaks))))
     offsets = ends(world)
     for key, manifest in manifests.items():
         published = manifest.head["end_offset"] if manifest else 0

@@ -25,6 +25,7 @@ from tools.campaigns.faults.process_faults import (
     FileSize,
     Kill,
     KillAll,
+    KillDuringOperation,
     KillLeader,
     KillWorkers,
     Pause,
@@ -54,6 +55,7 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
     "F21": (KillWorkers,),
     "F22": (UnreliableArchive,),
     "F23": (DeposedUploader,),
+    "F24": (KillDuringOperation,),
 }
 # These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")

@@ -1,4 +1,4 @@
-"""Process faults: kills, shutdowns, pauses and resource limits (F1, F2, F3, F9, F12, F21)."""
+"""Process faults: kills, shutdowns, pauses and resource limits (F1-F3, F9, F12, F21, F24)."""
 
 import contextlib
 import os
@@ -86,6 +86,32 @@ class KillWorkers(Fault):
             for pid in pids:
                 os.kill(pid, signal.SIGKILL)
                 world.counts["workers-killed"] += 1
+        world.release(self._name)
+        return True
+
+
+class KillDuringOperation(Fault):
+    """F24: kill -9 of a node just after a separate backup or an erasure has begun."""
+
+    def begin(self) -> tuple[str, float]:
+        """Wait up to 15 s for the operation."""
+        self._name = self.choose(self.random.choice(("broker", "broker", *_ROLES)))
+        self.hold(self._name)
+        self._counter = self.random.choice(("backups-begun", "erasures-begun"))
+        self._before = self.world.counts[self._counter]
+        self._delay_s = self.random.expovariate(2)
+        self._due_s = time.monotonic() + 15
+        return f"kill -9 of {self._name} once {self._counter} rises", 0.0
+
+    def heal(self) -> bool:
+        """Kill the node when it is time, and restart it at once."""
+        world, now_s = self.world, time.monotonic()
+        if world.counts[self._counter] > self._before:
+            self._due_s = min(self._due_s, now_s + self._delay_s)
+        if now_s < self._due_s and not world.ending:
+            return False
+        world.kill_together("restarted", [self._name])
+        world.restart(self._name)
         world.release(self._name)
         return True
 

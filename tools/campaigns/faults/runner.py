@@ -12,6 +12,7 @@ from random import Random
 from millstream import MillstreamError
 from tools.campaigns.faults.archive import Archive
 from tools.campaigns.faults.archive_checks import archive_backlog
+from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.catalogue import CLASSES
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
@@ -44,6 +45,7 @@ class Plan:
     disks: bool
     transactions: bool
     archive: bool
+    backups: bool
     # How to falsify the history before it is checked, to prove that the checker finds anomalies.
     tamper: str = ""
     edn: Path | None = None
@@ -72,27 +74,40 @@ class Campaign:
 
     def __post_init__(self) -> None:
         plan = self.plan
-        archive = Archive(self.folder / "archive") if plan.archive else None
+        archive = Archive(self.folder / "archive", backups=plan.backups) if plan.archive else None
         self.world = World(
             self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions, archive
         )
+        self.backups = Backups(self.world, plan.seed) if plan.backups else None
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
-        world = self.world
+        world, backups = self.world, self.backups
         try:
             world.start()
+            if backups:
+                backups.start()
             begin_s = time.monotonic()
             try:
                 self._disturb(draw(self.plan.seed, self.plan.seconds, self.plan.classes))
             except KeyboardInterrupt:
                 self.say("interrupted: healing, checking")
             seconds = time.monotonic() - begin_s
+            if backups:
+                backups.begin_restores()
+            self.say("healing")
             self._heal_all()
             settled_s, problems = self._settle()
             self.healed_s = time.monotonic()
+            if backups:
+                backups.begin_checks()
+            self.say("stopping the clients")
             problems += self._end_clients()
+            if backups:
+                self.say("waiting for erasures and restores")
+                backups.wait()
             if world.archive:
+                self.say("waiting for the archive")
                 problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
             world.end(world.nodes("broker"))
             verdict = reach_verdict(self, seconds)
@@ -100,6 +115,8 @@ class Campaign:
             verdict.settled_s = settled_s
             return verdict
         finally:
+            if backups:
+                backups.stop()
             world.stop()
 
     # Faults

@@ -109,6 +109,10 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
     anomalies = judge(reading.history, Expectations(excused=excuse, visible=_is_replicated))
     for anomaly in anomalies:
         _take(verdict, anomaly, world)
+    for name, text in campaign.backups.anomalies(reading.history) if campaign.backups else ():
+        verdict.anomalies[name] += 1
+        if verdict.anomalies[name] <= _SHOWN:
+            verdict.shown.append(f"{name}: {text}")
     verdict.lost_places = lost_places(reading.history, anomalies)
     lags = realtime_lags(reading.history, lambda send: _is_replicated(send) and not excuse(send))
     # These readers start late and from the beginning, so their lag is meaningless.

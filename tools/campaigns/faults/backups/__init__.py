@@ -1,0 +1,1 @@
+"""Backups, erasures and restores during a fault campaign."""

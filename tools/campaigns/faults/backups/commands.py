@@ -1,0 +1,61 @@
+"""Runs the command line as an operator would, in processes that can be killed."""
+
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import NamedTuple
+
+from millstream_server.local_cluster.process import NodeProcess
+from tests.waiting import wait_until
+
+# This only stops a run that hangs.
+LIMIT_S = 300.0
+
+
+class Result(NamedTuple):
+    """The exit code of a command, which is negative after a kill, and all its output."""
+
+    code: int | None
+    output: str
+
+
+class Commands:
+    """The commands for one cluster. Several threads may use it."""
+
+    def __init__(self, servers: str, folder: Path) -> None:
+        self.servers = servers
+        self._folder = folder
+
+    def run(self, *words: str, kill_if: Callable[[], bool] = bool) -> Result:
+        """Run a command, which may fail. Raises RuntimeError if it crashes or hangs."""
+        line = [sys.executable, "-m", "millstream_server.cli", *words, "-b", self.servers]
+        deadline_s = time.monotonic() + LIMIT_S
+        with NamedTemporaryFile("r", dir=self._folder) as file:
+            process = NodeProcess(line, Path(file.name), outlive_parent=False)
+            process.start()
+            while not (process.wait(0.01) or kill_if() or time.monotonic() > deadline_s):
+                pass
+            process.kill()
+            result = Result(process.exit_code, file.read())
+        text = f"`{' '.join(words)}` exited with code {result.code}: {result.output}"
+        with open(self._folder / "commands.log", "a") as log:
+            print(time.strftime("%T"), text, file=log)
+        if "Traceback" in result.output or time.monotonic() > deadline_s:
+            raise RuntimeError(text)
+        return result
+
+    def retry(self, *words: str, until: Callable[[str], bool] = lambda _: True) -> None:
+        """Repeat a command until it succeeds with the expected output. Raises TimeoutError."""
+        results = []
+
+        def succeeds() -> bool:
+            results.append(self.run(*words))
+            return results[-1].code == 0 and until(results[-1].output)
+
+        wait_until(succeeds, lambda: f"{' '.join(words)}: {results[-1].output}", 1, LIMIT_S)
+
+    def wait_for_erasures(self) -> None:
+        """Wait until all erasures are complete. Raises TimeoutError."""
+        self.retry("erase", "status", until=lambda output: "in progress" not in output)
