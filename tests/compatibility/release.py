@@ -1,6 +1,6 @@
 """Snapshots of the data and the public surface of each release, in ``released/<name>/``::
 
-    data.tgz        the data folder of an embedded node and any archive, written by the release
+    data.tgz        the data folder of an embedded node of the release, with any archive and backup
     stored.json.gz  the contents that must be readable from that folder
     surface.json    the names and options that programs and scripts could rely on
 
@@ -22,9 +22,11 @@ from typing import Any
 from millstream import Admin
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.restored import command
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_alerts import store_alerts, store_rules
 from tests.compatibility.stored_archive import archive_settings, store_archive
+from tests.compatibility.stored_backups import store_erasure
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
@@ -39,7 +41,7 @@ RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
 
 
 def unpack(name: str, folder: Path) -> None:
-    """Extract the data folder of a release to ``folder/data``, and any archive beside it."""
+    """Extract the data folder of a release to ``folder/data``, and the others beside it."""
     folder.mkdir(parents=True)
     with tarfile.open(RELEASED / name / "data.tgz") as packed:
         if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
@@ -94,6 +96,7 @@ def keep(name: str, working: Path) -> None:
         # The first membership reaches a snapshot, and the second stays in the journal.
         store_membership(node.address)
         store_rules(node.address)
+        store_erasure(node.address, working)
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
@@ -103,6 +106,8 @@ def keep(name: str, working: Path) -> None:
         store_alerts(node.address, stored)
         stored["remembers_retention"] = True
         until_compacted(working / "data" / "log")
+        command(node.address, "backup")
+        stored["has_backups"] = True
         store_membership(node.address)
     finally:
         stopped = node.stop()
@@ -113,8 +118,8 @@ def keep(name: str, working: Path) -> None:
     folder = RELEASED / name
     folder.mkdir(parents=True)
     with tarfile.open(folder / "data.tgz", "w:gz") as packed:
-        packed.add(working / "data", "data")
-        packed.add(working / "archive", "archive")
+        for part in ("data", "archive", "backup"):
+            packed.add(working / part, part)
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
     if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
         surface = json.dumps(describe(), indent=0, sort_keys=True)

@@ -90,7 +90,11 @@ def check_transactions(address, bootstrap, kept):
     # The timeout may already have aborted the open transaction, which raises its epoch.
     assert found.pop(_OPEN)[0] == kept["ids"][_OPEN][0]
     assert found == {name: kept["ids"][name] for name in (_SDK, _KAFKA)}
-    # A commit must not revive the records or the offset of the transaction that was open.
+    check_outcomes(address, bootstrap, kept)
+
+
+def check_outcomes(address, bootstrap, kept):
+    """A commit must not revive the records or the offset of the transaction that was open."""
     with (
         Producer(bootstrap_servers=address, transactional_id=_OPEN) as producer,
         producer.transaction(),

@@ -16,14 +16,16 @@ from millstream import (
     TopicPartition,
 )
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.restored import wait_until_restored
 from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_alerts import check_alerts
 from tests.compatibility.stored_archive import archive_settings, check_archive
+from tests.compatibility.stored_backups import check_backups_continue, check_erased
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
-from tests.compatibility.stored_transactions import check_transactions
+from tests.compatibility.stored_transactions import check_outcomes, check_transactions
 from tests.compatibility.surface import describe, missing
 
 CENTURY_MS = 100 * 365 * 86_400_000
@@ -160,6 +162,30 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             appended = producer.send_and_wait("plain", b"new", partition=0)
         ends = [row[1] for row in stored["topics"]["plain"] if row[0] == 0]
         assert appended.offset == ends[-1] + 1
+        if stored.get("has_backups"):
+            check_erased(node.address)
+            check_backups_continue(node.address, tmp_path / "node")
+    finally:
+        node.stop()
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if "has_backups" in stored_by(name)])
+def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
+    unpack(name, tmp_path / "original")
+    stored, url = stored_by(name), (tmp_path / "original" / "archive").as_uri()
+    node = EmbeddedNode(tmp_path / "node", restore_from=url, authentication_mode="optional")
+    node.start()
+    try:
+        with Admin(bootstrap_servers=node.address) as admin:
+            wait_until_restored(admin)
+        for topic, rows in stored["topics"].items():
+            check_topic(node.address, topic, rows)
+        commits = read_commits(node.address, GROUP)
+        assert commits == {(topic, part): at for topic, part, at in stored["groups"][GROUP]}
+        check_security(node.address, stored["security"])
+        check_outcomes(node.address, node.kafka_bootstrap, stored["transactions"])
+        check_sealed(node.address, stored["sealed"])
+        check_erased(node.address)
     finally:
         node.stop()
 

@@ -62,6 +62,8 @@ def test_records_survive_an_unreliable_archive_and_a_replaced_disk(tmp_path: Pat
     assert result["faults"]["F22"] > 0
     assert result["archived_records_compared"] > 0
     assert result["evicted_records"] > 0
+    for count in ("erasures-begun", "restored-continuous-records", "restored-separate-records"):
+        assert result["counts"][count] > 0
 
 
 @pytest.mark.parametrize(
@@ -75,6 +77,7 @@ def test_what_was_tampered_with_is_found(tmp_path: Path, kind: str, found: set[s
         FAULTS="F6",
         TRANSACTIONS="0",
         ARCHIVE="0",
+        BACKUPS="0",
         FAULTS_TAMPER=kind,
         EDN=str(history),
     )

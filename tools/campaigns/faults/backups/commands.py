@@ -1,5 +1,6 @@
 """Runs the command line as an operator would, in processes that can be killed."""
 
+import re
 import sys
 import time
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from tests.waiting import wait_until
 
 # This only stops a run that hangs.
 LIMIT_S = 300.0
+_CRASH = re.compile(r"Traceback|millstream: unexpected")
 
 
 class Result(NamedTuple):
@@ -30,7 +32,8 @@ class Commands:
 
     def run(self, *words: str, kill_if: Callable[[], bool] = bool) -> Result:
         """Run a command, which may fail. Raises RuntimeError if it crashes or hangs."""
-        line = [sys.executable, "-m", "millstream_server.cli", *words, "-b", self.servers]
+        line = [sys.executable, "-m", "millstream_server.cli", *words]
+        line += [] if "verify" in words else ["-b", self.servers]
         deadline_s = time.monotonic() + LIMIT_S
         with NamedTemporaryFile("r", dir=self._folder) as file:
             process = NodeProcess(line, Path(file.name), outlive_parent=False)
@@ -42,7 +45,7 @@ class Commands:
         text = f"`{' '.join(words)}` exited with code {result.code}: {result.output}"
         with open(self._folder / "commands.log", "a") as log:
             print(time.strftime("%T"), text, file=log)
-        if "Traceback" in result.output or time.monotonic() > deadline_s:
+        if _CRASH.search(result.output) or time.monotonic() > deadline_s:
             raise RuntimeError(text)
         return result
 

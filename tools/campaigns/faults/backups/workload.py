@@ -48,8 +48,9 @@ class Backups:
         for _ in range(3):
             self._leaks.write()
         self._commands.retry("backup", self._separate.as_uri())
-        if self._world.archive:
-            self._commands.retry("backup")
+        if archive := self._world.archive:
+            keys = archive.bucket.keys
+            wait_until(lambda: "/backups/published/" in str(keys()), "a backup", 0.5, LIMIT_S)
         self._backing_up = self._spawn(self._repeat, self._back_up)
         self._erasing = self._spawn(self._repeat, self._leak_and_erase)
 
