@@ -1,6 +1,7 @@
 """Runs this broker's passes over the topics of pending erasures, and reports them."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
 import structlog
 
@@ -49,19 +50,14 @@ class Passes:
         """Work until no erasure is pending."""
         delay_s = _POLL_S
         while pending := self._context.image.backups.pending_erasures():
-            earlier, problems = self.problems, {}
-            for erasure in filter(self._is_due, pending):
-                try:
-                    await self._attempt(erasure)
-                except ServiceError as error:
-                    problems[erasure.number] = error.message
-                    if earlier.get(erasure.number) != error.message:
-                        _log.info("an erasure waits", erasure=erasure.number, reason=error.message)
-                except Exception:  # noqa: BLE001 - other erasures must outlive a bug
-                    problems[erasure.number] = "an internal error occurred; see the broker's log"
-                    _log.exception("an erasure failed, and is retried", erasure=erasure.number)
-            self.problems = problems
-            delay_s = min(2 * delay_s, _RETRY_S_MAX) if problems else _POLL_S
+            due = list(filter(self._is_due, pending))
+            # Finishing restarts the workers, so all erasures first use the running ones.
+            wiped = [each for each in due if await self._attempt(self._wipe_all, each)]
+            for erasure in wiped:
+                await self._attempt(self._finish, erasure)
+            numbers = self.problems.keys() & {erasure.number for erasure in due}
+            self.problems = {number: self.problems[number] for number in numbers}
+            delay_s = min(2 * delay_s, _RETRY_S_MAX) if self.problems else _POLL_S
             await asyncio.sleep(delay_s)
         self._passes, self.problems = {}, {}
 
@@ -70,9 +66,26 @@ class Passes:
         is_awaited = self._broker.node_id in unreported_brokers(erasure, self._context.image.nodes)
         return is_awaited and (erasure.pass_number == 1 or erasure.is_backup_clean)
 
-    async def _attempt(self, erasure: metadata_pb.Erasure) -> None:
-        broker, number = self._broker, erasure.number
-        broker.check_session()
+    async def _attempt(
+        self, step: Callable[[metadata_pb.Erasure], Awaitable[None]], erasure: metadata_pb.Erasure
+    ) -> bool:
+        """Return True if a step succeeds, and otherwise record its problem."""
+        try:
+            await step(erasure)
+        except ServiceError as error:
+            if self.problems.get(erasure.number) != error.message:
+                _log.info("an erasure waits", erasure=erasure.number, reason=error.message)
+            self.problems[erasure.number] = error.message
+        except Exception:  # noqa: BLE001 - other erasures must outlive a bug
+            self.problems[erasure.number] = "an internal error occurred; see the broker's log"
+            _log.exception("an erasure failed, and is retried", erasure=erasure.number)
+        else:
+            return True
+        return False
+
+    async def _wipe_all(self, erasure: metadata_pb.Erasure) -> None:
+        number = erasure.number
+        self._broker.check_session()
         if self._context.image.backups.is_importing:
             raise _waiting("the cluster is being restored")
         current = self._passes.get(number)
@@ -91,12 +104,17 @@ class Passes:
                     problems.append(f"{topic.name}-{key.partition}: {error.message}")
             if problems:
                 raise _waiting(problems[0])
+
+    async def _finish(self, erasure: metadata_pb.Erasure) -> None:
+        await self._wipe_all(erasure)  # Leaders may have changed during the other erasures.
+        broker, number, current = self._broker, erasure.number, self._passes[erasure.number]
         self._check_removals(erasure)
         await self.wiper.finish(list(erasure.topic_ids))
         report = metadata_pb.ErasureReport(
             number=number, node_id=broker.node_id, pass_number=current.number, found=current.found
         )
         await report_erasure(broker.cluster, report)
+        self.problems.pop(number, None)
         _log.info("finished a pass of an erasure", erasure=number, pass_number=current.number)
 
     def _remaining(
