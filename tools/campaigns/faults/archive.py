@@ -17,7 +17,7 @@ class Archive:
     """Runs from its creation until ``close``."""
 
     def __init__(self, folder: Path, *, backups: bool) -> None:
-        self._settings = SETTINGS | {"backup.interval.ms": "3000" if backups else "0"}
+        self._settings = SETTINGS | {"backup.interval.ms": "5000" if backups else "0"}
         self._stack = ExitStack()
         self.bucket = self._stack.enter_context(S3Server.minio(folder)).create_bucket()
         self._client = self.bucket.client()

@@ -48,7 +48,7 @@ def restore(backup: Path, topics: Collection[str], node_count: int, random: Rand
         for node in nodes:
             wait_until(node.is_ready, f"the start of {node.folder}", timeout_s=LIMIT_S)
         commands = Commands(",".join(node.address for node in nodes), folder)
-        commands.retry("restore", "status", until=lambda output: "no restore is in" in output)
+        commands.wait_for_restore()
         backup.rename(folder / "unreachable")
         commands.wait_for_erasures()
         return _content(commands.servers, topics, cut_s)
@@ -82,7 +82,7 @@ def _kill_after(node: EmbeddedNode, changes: int) -> None:
             unready_s = time.monotonic()
         return len(files() ^ before) >= changes or time.monotonic() > unready_s + _READY_S
 
-    wait_until(is_due, f"the start of {node.folder}", timeout_s=LIMIT_S)
+    wait_until(is_due, f"the start of {node.folder}", 0.1, LIMIT_S)
     node.kill()
     node.launch()
 

@@ -138,18 +138,25 @@ class Backups:
         world, commands = self._world, self._commands
         self._erasing.join()
         wait_until(self._leaks.erase_rest, "the last erasure to begin", 1, LIMIT_S)
+        separate = self._spawn(self._check_separate)
         commands.wait_for_erasures()
-        backups = [self._separate]
         if world.archive:
             world.archive.download(copy := world.folder / "final-archive")
-            backups.append(copy)
-        commands.retry("backup", self._separate.as_uri())
-        for path in files_with(SECRET, *world.data_folders().values(), *backups):
-            self._anomalies.append(("not-erased", str(path)))
+            self._verify(copy)
+            self._search(copy)
+        self._search(*(folder / "log" for folder in world.data_folders().values()))
         records = read_records(commands.servers, TOPICS)
         self._anomalies += leak_anomalies(self._leaks.all, records, inf)
-        for backup in backups:
-            self._verify(backup)
+        separate.join()
+
+    def _check_separate(self) -> None:
+        """A backup must also apply the erasures that the replicas have not finished."""
+        self._commands.retry("backup", self._separate.as_uri())
+        self._verify(self._separate)
+        self._search(self._separate)
+
+    def _search(self, *folders: Path) -> None:
+        self._anomalies += [("not-erased", str(path)) for path in files_with(SECRET, *folders)]
 
     def _verify(self, backup: Path) -> None:
         code, output = self._commands.run("backup", "verify", backup.as_uri())
