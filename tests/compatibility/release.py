@@ -27,7 +27,7 @@ from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_alerts import store_alerts, store_rules
 from tests.compatibility.stored_archive import archive_settings, store_archive
 from tests.compatibility.stored_backups import store_erasure
-from tests.compatibility.stored_by_kafka import store_by_kafka
+from tests.compatibility.stored_by_kafka import store_by_kafka, store_polling_group
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
@@ -108,6 +108,7 @@ def keep(name: str, working: Path) -> None:
         until_compacted(working / "data" / "log")
         command(node.address, "backup")
         stored["has_backups"] = True
+        store_polling_group(node.kafka_bootstrap, stored)
         store_membership(node.address)
     finally:
         stopped = node.stop()

@@ -42,6 +42,10 @@ def store_by_kafka(address, bootstrap, stored):
     stored["topics"][_TOPIC] = rows + asyncio.run(_produce_framed_snappy(bootstrap))
     stored["topics"][_COMPACTED] = _produce(bootstrap, _COMPACTED, "none", 1200)
     stored["classic"] = _join(bootstrap)
+
+
+def store_polling_group(bootstrap, stored):
+    """Call this shortly before the node stops, because the member's session expires."""
     with KafkaGroup(bootstrap, _POLLING_GROUP) as group:
         assert not group.commit(-2, topic=_TOPIC)
         joined = group.poll(0, subscribed_topic_names=[], subscribed_topic_regex="(?i)KAFKA")
