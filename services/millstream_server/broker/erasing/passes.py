@@ -132,7 +132,7 @@ class Passes:
     def _check_removals(self, erasure: metadata_pb.Erasure) -> None:
         """Wait for former replicas to reach the trash, where ``Wiper.finish`` finds them."""
         topic_ids = set(erasure.topic_ids)
-        for key in self._context.replicas.by_key:
+        for key in (log.key for log in self._broker.directory.all_logs()):
             state = self._context.image.partition(*key)
             if key[0] in topic_ids and not (state and self._broker.node_id in state.replicas):
                 raise _waiting("a former replica is being deleted")
