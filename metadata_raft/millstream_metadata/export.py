@@ -6,6 +6,7 @@ from millstream_metadata.backups import BackupState
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import encode_image
+from millstream_protocol.v1.backup_metadata_pb2 import RestoreOrigin
 
 
 def export_metadata(image: Image) -> bytes:
@@ -24,7 +25,7 @@ def export_metadata(image: Image) -> bytes:
             security=image.security,
             retention=DefaultRetention(image.retention.applied()),
             catalog=replace(image.catalog, destinations=destinations),
-            backups=BackupState(erasures=image.backups.erasures),
+            backups=BackupState(erasures=image.backups.erasures, origin=_parent(image)),
         )
     )
 
@@ -32,3 +33,10 @@ def export_metadata(image: Image) -> bytes:
 def export_topic(topic: TopicState) -> bytes:
     """Return a snapshot with only this topic, which a backup keeps after the topic's deletion."""
     return encode_image(Image(topics={topic.topic_id: topic}))
+
+
+def _parent(image: Image) -> RestoreOrigin | None:
+    """Identify the backup point from which the cluster was restored."""
+    if (origin := image.backups.origin) is None:
+        return None
+    return RestoreOrigin(root=origin.root, cut_ms=origin.cut_ms, is_imported=True)

@@ -240,7 +240,6 @@ def test_verification_names_missing_and_corrupt_objects(native, backup, folder):
 
 def test_mistakes_are_explained_and_create_nothing(native, backup, folder):
     connection = "-b", native.bootstrap
-    assert "file:///FOLDER" in backup("stauts", *connection, code=2)
     assert "needs a URL" in backup(*connection, code=67)
     assert "mount or create the folder" in backup(folder / "below", *connection, code=1)
     assert "has no backup" in backup("verify", folder.parent, code=1)
@@ -264,7 +263,7 @@ def test_a_dead_broker_stops_a_backup_only_if_that_could_split_a_transaction(
     assert [each.end_offset for each in partitions_of(folder, replicated)] == [5, 5, 5]
     (stale,) = partitions_of(folder, "single")
     assert (stale.end_offset, bool(stale.stale_since_ms)) == (2, True)
-    assert backup("verify", folder)["stalePartitionCount"] == 1
+    assert "records of 1 partition" in backup("verify", folder, code=1)
 
     cluster.restart(leader_id)
     with native.producer("both") as producer, producer.transaction():

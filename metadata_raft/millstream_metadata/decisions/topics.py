@@ -285,10 +285,16 @@ def check_restorable(image: Image, body: pb.CreateRestoredTopic) -> None:
     for erasure in image.backups.erasures.values():
         is_applied = erasure.erasure_id in body.applied_erasure_ids
         if source.source_topic_id in erasure.topic_ids and not is_applied:
+            own_ids = {each.backup_id for each in image.backups.destinations.values()}
+            advice = (
+                f"run `millstream backup {source.url}` first, which removes them"
+                if source.root.rpartition("/")[2] in (image.archive.archive_id, *own_ids)
+                else "erasures do not reach another cluster's backup; use this cluster's own, or "
+                "restore the backup with --data, erase the records there, and export the topic"
+            )
             raise ServiceError(
                 Reason.INVALID_REQUEST,
-                f"the backup may still have the records of erasure {erasure.number}: "
-                f"run `millstream backup {source.url}` first, which removes them",
+                f"the backup may still have the records of erasure {erasure.number}: {advice}",
             )
 
 

@@ -1,7 +1,7 @@
 """Writes and finds backup points. The functions raise StoreError."""
 
+from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import UTC, datetime
 from random import Random
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ from millstream_server.archive.store.errors import Cause, MissingObjectError, St
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import POINT, new_stem, points_folder, published_folder
 from millstream_server.backup.format.point import Point, decode_point, encode_point
+from millstream_server.backup.lineage import default_choice, newer_descendant, summarize
 
 
 class NoSingleBackupError(Exception):
@@ -84,33 +85,65 @@ async def newest_point(store: ObjectStore, root: str) -> Point | None:
     return None
 
 
-async def find_backup(store: ObjectStore, choice: str = "") -> FoundBackup:
-    """Return the only backup in a store. ``choice`` selects a root, or either half of one. Raises
-    NoSingleBackupError."""
-    roots = [
+async def find_backup(
+    store: ObjectStore, choice: str = "", warn: Callable[[str], object] = lambda _: None
+) -> FoundBackup:
+    """Return the only backup in a store, or the one that supersedes all others. ``choice`` selects
+    a root, or either half of one. ``warn`` is called if a backup is skipped, or if the chosen one
+    is superseded. Raises NoSingleBackupError."""
+    roots = await _roots(store)
+    chosen = await backups_at(store, [at for at in roots if choice in ("", at, *at.split("/"))])
+    if not (found := chosen or await backups_at(store, roots)):
+        raise NoSingleBackupError(await _explain_absence(store, roots))
+    summaries = [summarize(*each) for each in found]
+    if not chosen or (best := default_choice(summaries)) is None:
+        problem = "several backups" if chosen else f"no backup {choice}"
+        choices = ", ".join(map(str, summaries))
+        raise NoSingleBackupError(f"{store.url} has {problem}; choose with --backup: {choices}")
+    if len(chosen) > 1:
+        warn(f"{store.url} has several backups; using the newest, {best}; --backup chooses another")
+    others = await other_backups(store, best.root) if choice else []
+    if newer := newer_descendant(best, [summarize(*each) for each in others]):
+        warn(
+            f"the backup {best.root} is SUPERSEDED: it lacks later records, and may have erased "
+            f"records and revoked credentials; for the newest state, set --backup to {newer}"
+        )
+    return chosen[summaries.index(best)]
+
+
+async def other_backups(store: ObjectStore, root: str) -> list[FoundBackup]:
+    """Return the readable backups in a store, except the one at ``root``."""
+    found = []
+    with suppress(StoreError):  # The credentials may cover only one backup.
+        for other in sorted(set(await _roots(store)) - {root}):
+            with suppress(StoreError):
+                found += await backups_at(store, [other])
+    return found
+
+
+async def _roots(store: ObjectStore) -> list[str]:
+    return [
         f"{cluster}/{name}"
         for cluster in await store.folders("")
         for name in await store.folders(cluster)
     ]
-    chosen = await _found(store, [at for at in roots if choice in ("", at, *at.split("/"))])
-    if not (found := chosen or await _found(store, roots)):
-        raise NoSingleBackupError(
-            f"{store.url} has no backup; use the URL that was given to `millstream backup`, "
-            "or the cluster's archive.url"
-        )
-    if len(chosen) != 1:
-        problem = "several backups" if chosen else f"no backup {choice}"
-        choices = ", ".join(map(_describe, found))
-        raise NoSingleBackupError(f"{store.url} has {problem}; choose with --backup: {choices}")
-    return chosen[0]
 
 
-async def _found(store: ObjectStore, roots: list[str]) -> list[FoundBackup]:
+async def _explain_absence(store: ObjectStore, roots: list[str]) -> str:
+    for root in roots:
+        if "backups" in await store.folders(root):
+            return (
+                f"{store.url} has no backup yet, because the first one is still running or was "
+                f"interrupted; `millstream backup {store.url}` finishes it"
+            )
+    return (
+        f"{store.url} has no backup; use the URL that was given to `millstream backup`, "
+        "or the cluster's archive.url"
+    )
+
+
+async def backups_at(store: ObjectStore, roots: Iterable[str]) -> list[FoundBackup]:
+    """Return the backups at those roots that have a published point."""
     return [
         FoundBackup(root, point) for root in roots if (point := await newest_point(store, root))
     ]
-
-
-def _describe(found: FoundBackup) -> str:
-    time = datetime.fromtimestamp(found.point.cut_ms / 1000, UTC)
-    return f"{found.root} (taken {time:%Y-%m-%d %H:%M:%S} UTC)"

@@ -21,6 +21,13 @@ from millstream_server.runtime.text.time_formats import format_timestamp
 _UNLIMITED = {"retention.ms": "-1", "retention.bytes": "-1"}
 
 
+def has_records(point: Point, name_or_id: str) -> bool:
+    """Return True if a point has a manifest of a topic with this name or id."""
+    return any(
+        name_or_id in (each.name, each.topic_id) and each.partitions for each in point.topics
+    )
+
+
 def find_topic(point: Point, name_or_id: str) -> TopicBackup:
     """Return the only topic with this name or id. Raises ServiceError."""
     found = [topic for topic in point.topics if name_or_id in (topic.name, topic.topic_id)]

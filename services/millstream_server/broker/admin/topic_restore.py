@@ -2,11 +2,12 @@
 
 from millstream.v1 import restore_service_pb2 as pb
 from millstream_metadata.decisions.topics import check_restorable
+from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from millstream_server.archive.manifests.format import ObjectRef
-from millstream_server.archive.manifests.names import root_of
+from millstream_server.archive.manifests.names import cluster_folder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
@@ -16,21 +17,33 @@ from millstream_server.backup.restoring import single_topic
 from millstream_server.backup.restoring.topics import Restore
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.time_formats import format_timestamp
 
 
 async def restore_topic(
     context: BrokerContext, request: pb.RestoreTopicRequest, caller: Caller
 ) -> pb.RestoreTopicResponse:
     """Create the topic. Raises ServiceError."""
-    check_backups_allowed((await context.cluster.read_barrier()).metadata_version)
+    image = await context.cluster.read_barrier()
+    check_backups_allowed(image.metadata_version)
+    url = request.url or (image.backups.origin.url if image.backups.origin else "")
+    missing = ""
     try:
         if not request.url:
-            return await _restore(context, request, caller, *await _continuous_backup(context))
+            if own := await _continuous_backup(context):
+                if not url or single_topic.has_records(own[1].point, request.topic):
+                    return await _restore(context, request, caller, *own, [])
+                missing = f"the continuous backup has no topic {request.topic[:250]!r}, and "
+            elif not url:
+                raise points.NoSingleBackupError(
+                    f"the cluster has no continuous backup: {_url_advice(image)}"
+                )
         config = context.config.archive
-        store = open_store(request.url, endpoint=config.endpoint, region=config.region)
+        store = open_store(url, endpoint=config.endpoint, region=config.region)
         try:
-            found = await points.find_backup(store, request.backup)
-            return await _restore(context, request, caller, store, found)
+            return await _restore(
+                context, request, caller, store, *await _choose(image, store, request)
+            )
         finally:
             await store.close()
     except points.NoSingleBackupError as error:
@@ -38,18 +51,58 @@ async def restore_topic(
     except StoreError as error:
         raise ServiceError(
             Reason.INVALID_CONFIG,
-            f"broker {context.node_id} cannot read the backup: {error}; {error.action}",
+            f"{missing}broker {context.node_id} cannot read the backup: {error}; "
+            + (error.action if request.url else f"{error.action}, or {_url_advice(image)}"),
         ) from None
 
 
-async def _continuous_backup(context: BrokerContext) -> tuple[ObjectStore, points.FoundBackup]:
+def _url_advice(image: Image) -> str:
+    known = ", ".join(sorted(image.backups.destinations)[:5])
+    return "pass the URL of a backup with --from" + (f", such as {known}" if known else "")
+
+
+async def _choose(
+    image: Image, store: ObjectStore, request: pb.RestoreTopicRequest
+) -> tuple[points.FoundBackup, list[str]]:
+    """Return a backup, and warnings about the choice. The default is the cluster's own backup, or
+    the one that it was restored from if only that has the topic."""
+    ids = {image.archive.archive_id, *(d.backup_id for d in image.backups.destinations.values())}
+    roots = [f"{cluster_folder(image.cluster_id)}/{each}" for each in sorted(ids) if each]
+    parent = image.backups.origin.root if image.backups.origin else ""
+    related = (
+        [] if request.backup else await points.backups_at(store, filter(None, [*roots, parent]))
+    )
+    warnings: list[str] = []
+    if not related:
+        choice = request.backup if request.url else parent
+        return await points.find_backup(store, choice, warnings.append), warnings
+    found = max(
+        related,
+        key=lambda each: (
+            single_topic.has_records(each.point, request.topic),
+            each.root != parent,
+            each.point.cut_ms,
+        ),
+    )
+    if found.root == parent or not request.url:
+        warnings.append(
+            f"the topic comes from {store.url}/{found.root}, "
+            f"as of {format_timestamp(found.point.cut_ms)}"
+            + (
+                "; the cluster was restored from that backup, so its erasures do not reach it"
+                if found.root == parent
+                else ""
+            )
+        )
+    return found, warnings
+
+
+async def _continuous_backup(
+    context: BrokerContext,
+) -> tuple[ObjectStore, points.FoundBackup] | None:
     image = context.cluster.image
     if context.archive is None or image.backups.commit is None:
-        known = ", ".join(sorted(image.backups.destinations)[:5])
-        raise points.NoSingleBackupError(
-            "the cluster has no continuous backup: pass the URL of a backup with --from"
-            + (f", such as {known}" if known else "")
-        )
+        return None
     store, root, ref = context.archive.store, root_of(image), image.backups.commit.point
     point = await points.read_point(store, root, ObjectRef(ref.name, ref.size_bytes, ref.crc32c))
     return store, points.FoundBackup(root, point)
@@ -61,6 +114,7 @@ async def _restore(
     caller: Caller,
     store: ObjectStore,
     found: points.FoundBackup,
+    choice_warnings: list[str],
 ) -> pb.RestoreTopicResponse:
     cluster = context.cluster
     restore = Restore(store.url, found.root, found.point, context.clock.wall_ms())
@@ -76,5 +130,5 @@ async def _restore(
     return pb.RestoreTopicResponse(
         partition_count=creation.partition_count,
         size_bytes=sum(partition.size_bytes for partition in backup.partitions),
-        warnings=warnings,
+        warnings=choice_warnings + warnings,
     )

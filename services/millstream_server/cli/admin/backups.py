@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
+from math import ceil
 from pathlib import Path
 from random import Random
 
@@ -13,32 +14,33 @@ from millstream import MillstreamError
 from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream.v1 import backup_service_pb2 as pb
-from millstream_metadata.image_codec import decode_image
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.point import Point
+from millstream_server.backup.lineage import stale_partitions, summarize
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import (
     FoundBackup,
     NoSingleBackupError,
     find_backup,
     newest_point,
+    other_backups,
 )
 from millstream_server.backup.repairs import Repairs, repairs_in
 from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
 from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.backup.verification import Problem, Verification, verify
-from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.failures import EXIT_INTERRUPTED, CommandError, exit_code_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
-from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.sealing.stored_segments import local_rewriter
 
-_MIB = 1024 * 1024
+_KIB = 1024
+_MIB = 1024 * _KIB
 _RETRIES = 2
 _PROGRESS_S = 0.25
 _VERIFICATIONS_MAX = 3
@@ -68,8 +70,16 @@ def back_up(invocation: Invocation, url: str, *, repair: bool) -> BackupResult:
     config = replace(invocation.client_config(), request_timeout_ms=LONG_CALL_MS, retries=_RETRIES)
     try:
         return asyncio.run(_back_up(invocation, config, url, repair=repair))
+    except KeyboardInterrupt:
+        raise CommandError(
+            "the backup was interrupted, and any earlier one is still valid; run the command "
+            "again to continue",
+            EXIT_INTERRUPTED,
+        ) from None
     except ServiceError as error:
         if isinstance(error.__cause__, MillstreamError):
+            if error.message.startswith("the backup failed"):  # The broker names the cause.
+                raise CommandError(error.message, exit_code_of(error.__cause__)) from None
             raise error.__cause__ from None
         raise CommandError(f"{error.message}; see `millstream health`") from error
 
@@ -88,6 +98,11 @@ async def _back_up(
                 # The cluster remembers the URL, so a mistake must show first.
                 await store.folders("")
                 begun = await client.begin(url)
+                for other in await other_backups(store, begun.root):
+                    invocation.output.warn(
+                        f"{url} also has the backup {summarize(*other)}, which this cluster's "
+                        "erasures do not reach; delete that folder once no cluster needs it"
+                    )
                 corrupt = await _problems(invocation.output, store, begun.root) if repair else []
                 return await _copy(invocation.output, client, begun, store, corrupt)
         repairs = Repairs()
@@ -144,7 +159,7 @@ async def _copy(
     async def show_progress() -> None:
         with output.progress("Backing up", None, "MiB") as progress:
             while progress.is_shown:
-                progress.set(store.counters.uploaded_bytes // _MIB)
+                progress.set(ceil(store.counters.uploaded_bytes / _MIB))
                 await asyncio.sleep(_PROGRESS_S)
 
     showing = asyncio.create_task(show_progress())
@@ -172,7 +187,7 @@ def verify_backup(output: Output, url: str, choice: str) -> tuple[FoundBackup, V
 
 async def _verify_newest(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
     async with _opened(url) as store:
-        return await _verify_from(output, store, await find_backup(store, choice))
+        return await _verify_from(output, store, await find_backup(store, choice, output.warn))
 
 
 async def _verify_from(
@@ -190,25 +205,14 @@ async def _verify_from(
 
 
 async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Verification:
-    with output.progress("Verifying", _size_bytes(found.point) // _MIB, "MiB") as bar:
+    size_bytes = _size_bytes(found.point)
+    unit, name = (_MIB, "MiB") if size_bytes >= 10 * _MIB else (_KIB, "KiB")
+    total = max(1, size_bytes // unit)
+    with output.progress("Verifying", total, name) as bar:
         loader = BackupLoader(store)
-        return await verify(loader, *found, asyncio.to_thread, lambda done: bar.set(done // _MIB))
-
-
-def stale_partitions(point: Point) -> list[str]:
-    """Describe the partitions that were unavailable when a point was taken."""
-    found = []
-    for topic in (topic for topic in point.topics if topic.deleted_ms is None):
-        (state,) = decode_image(topic.settings).topics.values()
-        since_ms = {backup.partition: backup.stale_since_ms for backup in topic.partitions}
-        for number in range(len(state.partitions)):
-            if number not in since_ms:
-                found.append(f"{topic.name}:{number} has never been copied")
-            elif time_ms := since_ms[number]:
-                found.append(
-                    f"{topic.name}:{number} was last copied at {format_timestamp(time_ms)}"
-                )
-    return found
+        return await verify(
+            loader, *found, asyncio.to_thread, lambda done: bar.set(min(total, done // unit))
+        )
 
 
 def _size_bytes(point: Point) -> int:

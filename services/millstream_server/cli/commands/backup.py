@@ -38,6 +38,13 @@ def create(
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs
     """
+    if url.isalpha() and not Path(url).is_dir():
+        from difflib import get_close_matches
+
+        if close := get_close_matches(url, ("create", "status", "verify"), 1):
+            raise UsageError(
+                f"did you mean `millstream backup {close[0]}`? For a new folder, write ./{url}"
+            )
     url = url and checked_url(url)
     from millstream_server.cli.admin.backups import back_up
 
@@ -97,10 +104,11 @@ def verify(
     """Check every manifest and checksum of a backup.
 
     The command reads the whole backup, and needs no cluster. The exit code is 1 if an object is
-    missing or corrupt.
+    missing or corrupt, or if the backup missed a partition.
     """
     url = checked_url(url)
-    from millstream_server.cli.admin.backups import stale_partitions, verify_backup
+    from millstream_server.backup.lineage import stale_partitions
+    from millstream_server.cli.admin.backups import verify_backup
 
     output = invocation.output
     (root, point), result = verify_backup(output, url, backup)
@@ -124,6 +132,11 @@ def verify(
             f"the backup has {counted(len(problems), 'missing or corrupt object')}; run "
             f"`millstream backup {url} --repair`, or restore the objects from another copy"
         )
+    if stale:
+        raise CommandError(
+            "the backup is incomplete: it lacks some or all records of "
+            f"{counted(len(stale), 'partition')}; see `millstream health`, and then back up again"
+        )
     output.note(
         f"the backup of {format_timestamp(point.cut_ms)} is intact: "
         f"{counted(result.partition_count, 'partition')}, "
@@ -132,11 +145,15 @@ def verify(
 
 
 def checked_url(url: str) -> str:
-    """Return a valid URL. A path needs a slash, so that a mistyped subcommand is not a folder."""
+    """Return a valid URL. A new folder needs a slash, because it may be a mistyped command."""
     require_server()
     from millstream_server.archive.store.location import parse_url
 
-    if "/" in url and ":" not in url:
+    if url and ":" not in url.partition("/")[0]:
+        if "/" not in url and not Path(url).is_dir():
+            raise UsageError(
+                f"there is no folder {url}; write a path such as ./{url}, or s3://BUCKET/PREFIX"
+            )
         url = Path(url).resolve().as_uri()
     try:
         parse_url(url)

@@ -45,6 +45,7 @@ _ADVICE = {
 # The messages about these settings already say what to do.
 _EXPLAINED_SETTING = re.compile(
     r"\b(token|password|username|credentials|certificate|ssl\.|security\.|remote\.storage\.enable=)"
+    r"|cannot read the backup"
 )
 # A producer's timeout names the error of its last attempt.
 _REJECTION = re.compile(r"failed with (?!TIMED_OUT|UNAVAILABLE)([A-Z_]+)\b")
@@ -129,6 +130,8 @@ def _advice(error: "MillstreamError") -> str:
     if error.code == "UNKNOWN_TOPIC" and "principal" in error.details:
         return "check the pattern, or ask an administrator for the permission READ on the topics"
     if error.code == "INVALID_CONFIG" and _EXPLAINED_SETTING.search(text):
+        return ""
+    if error.code == "TOPIC_ALREADY_EXISTS" and "with --as" in text:
         return ""
     return _ADVICE.get(error.code, "")
 

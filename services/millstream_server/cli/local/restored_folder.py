@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shlex
+from collections.abc import Callable
 from pathlib import Path
 
 from millstream_metadata.topics.tiering import is_tiered
@@ -28,8 +29,9 @@ _CONCURRENT_READS = 16
 def prepare_folder(invocation: Invocation, url: str, choice: str, folder: Path) -> None:
     """Check a backup's manifests, and name it in an empty folder. Raises CommandError."""
     _check_empty(folder)
+    warnings: list[str] = []
     try:
-        restore, problems = asyncio.run(_inspect(url, choice))
+        restore, problems = asyncio.run(_inspect(url, choice, warnings.append))
         plan = ClusterImport(restore)
     except StoreError as error:
         raise CommandError(f"{error}; {error.action}") from None
@@ -44,7 +46,7 @@ def prepare_folder(invocation: Invocation, url: str, choice: str, folder: Path) 
             f"restore.backup = {json.dumps(restore.root, ensure_ascii=False)}\n"
         )
         write_file(folder / RESTORE_FILE, text.encode())
-    _report(invocation, restore, plan, folder, problems)
+    _report(invocation, restore, plan, folder, problems, warnings)
 
 
 def _check_empty(folder: Path) -> None:
@@ -56,11 +58,13 @@ def _check_empty(folder: Path) -> None:
             raise CommandError(f"{folder} is not empty: choose a new folder with --data")
 
 
-async def _inspect(url: str, choice: str) -> tuple[Restore, list[str]]:
+async def _inspect(
+    url: str, choice: str, warn: Callable[[str], object]
+) -> tuple[Restore, list[str]]:
     """Return the newest point, and a line for each manifest that cannot be read."""
     store = open_store(url)
     try:
-        root, point = await find_backup(store, choice)
+        root, point = await find_backup(store, choice, warn)
         loader, partitions, problems = BackupLoader(store), point.partitions(root), []
 
         async def read_manifests() -> None:
@@ -79,7 +83,12 @@ async def _inspect(url: str, choice: str) -> tuple[Restore, list[str]]:
 
 
 def _report(
-    invocation: Invocation, restore: Restore, plan: ClusterImport, folder: Path, problems: list[str]
+    invocation: Invocation,
+    restore: Restore,
+    plan: ClusterImport,
+    folder: Path,
+    problems: list[str],
+    choice_warnings: list[str],
 ) -> None:
     output, point = invocation.output, restore.point
     topics = [topic for topic in plan.original.topics.values() if not topic.internal]
@@ -89,7 +98,7 @@ def _report(
         f"the backup was taken at {format_timestamp(point.cut_ms)}, and has "
         f"{format_size(size_bytes)} in {counted(len(topics), 'topic')}"
     )
-    warnings = [*problems, *plan.warnings()]
+    warnings = [*problems, *plan.warnings(), *choice_warnings]
     if any(is_tiered(topic.configs) for topic in topics):
         warnings.append(
             "the original had an archive: start with `-X archive.url=URL`, or all archived records "
