@@ -42,6 +42,8 @@ def apply_attach_sources(builder: ImageBuilder, command: pb.AttachSources) -> No
         source.topic_id, source.first_leader_epoch = topic_id, command.leader_epoch
         sources[topic_id, source.partition] = source
     _put_sources(builder, [], sources)
+    if command.shared.source_topic_id != topic_id:
+        builder.backups = builder.backups.with_copy(topic_id, command.shared.source_topic_id)
 
 
 def settle(builder: ImageBuilder) -> None:

@@ -170,6 +170,14 @@ class SeparateBackup:
             return error.message
         except CorruptBatchError as error:
             return f"a batch is corrupt: {error}"
+        if previous and plan.erased(folder, previous.erasure).has_unscanned(
+            previous.start_offset, previous.end_offset
+        ):
+            _log.warning(
+                "the backup drops deleted records that an erasure could not scan",
+                topic=task.topic,
+                partition=task.key.partition,
+            )
         self._copied.add(task.key)
         return backup
 
