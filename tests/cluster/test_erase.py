@@ -132,6 +132,7 @@ def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp
     with Cluster(folder=tmp_path / "restored", restore_from=archive.as_uri()) as restored:
         assert {name: consumed(restored, name) for name in kept} == kept
         wait_until(lambda: "complete" in run(restored, "erase", "status"), pause_s=0.2)
+        assert "other backups" in run(restored, "erase", "status")
     assert files_with(SECRET, tmp_path) == []
 
 
@@ -260,6 +261,7 @@ def test_deleted_records_that_only_a_separate_backup_has_do_not_come_back(tmp_pa
         output = run(cluster, "erase", "logs.*,app", SECRET, "--yes", "--wait", "50s")
         assert "app, logs.deleted, logs.trimmed cannot be scanned" in output
         assert files_with(SECRET, tmp_path / "node") == []
+        assert "logs.deleted" in run(cluster, "erase", "status")
         restore = "restore", "--from", url, "--topic"
         assert "erasure 1" in run(cluster, *restore, "logs.deleted", fails=True)
         run(cluster, "backup", url)

@@ -308,6 +308,7 @@ class ErasureStatus(_message.Message):
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
     RESTORED_BACKUP_FIELD_NUMBER: _builtins.int
     MISSED_ALERTS_FIELD_NUMBER: _builtins.int
+    IS_INHERITED_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Increases with each erasure."""
     created_ms: _builtins.int
@@ -324,9 +325,11 @@ class ErasureStatus(_message.Message):
     """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
     missed_alerts: _builtins.bool
     """True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them."""
+    is_inherited: _builtins.bool
+    """True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of its topics, except deleted ones."""
+        """Names of its topics, except those deleted long ago."""
 
     @_builtins.property
     def unfinished_brokers(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnfinishedBroker]:
@@ -350,10 +353,11 @@ class ErasureStatus(_message.Message):
         backup_problem: _builtins.str = ...,
         restored_backup: _builtins.str = ...,
         missed_alerts: _builtins.bool = ...,
+        is_inherited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "missed_alerts", b"missed_alerts", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "is_inherited", b"is_inherited", "missed_alerts", b"missed_alerts", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -20,7 +21,13 @@ _TIMEOUT_S = 30.0
 _DESCRIBE_S = 5.0
 _RETRY_S = 0.2
 _FAILOVERS = frozenset(
-    {Reason.UNAVAILABLE, Reason.NODE_SHUTTING_DOWN, Reason.NOT_LEADER, Reason.FENCED_LEADER_EPOCH}
+    {
+        Reason.UNAVAILABLE,
+        Reason.NODE_SHUTTING_DOWN,
+        Reason.NOT_LEADER,
+        Reason.FENCED_LEADER_EPOCH,
+        Reason.OFFSET_NOT_AVAILABLE,
+    }
 )
 
 
@@ -54,6 +61,10 @@ class ErasingContext(Struct, frozen=True):
     ) -> Any:
         """Call a partition's leader, and wait for a failover as long as a search does."""
         broker, deadline_ms = self.replicas.context, None
+        while self.image.backups.is_importing and self.image.topic(topic) is None:
+            with suppress(ServiceError):
+                await broker.cluster.wait_for_version(self.image.version + 1)
+            await asyncio.sleep(_RETRY_S)
         while True:
             state = self.routing.topic(topic)
             try:

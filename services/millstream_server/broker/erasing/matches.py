@@ -64,6 +64,8 @@ async def find_matches(
     if not request.is_deleted:
         replicas.context.check_session()
         replica = replicas.find(*key)
+        # Until then, a follower with a longer tail could become the next leader.
+        replica.state.check_high_watermark_current()
         await collect(finder.in_log(replica, wanted))
         start_offset, epoch = replica.log.start_offset, replica.state.leader_epoch
         if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:

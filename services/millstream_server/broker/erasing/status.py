@@ -36,10 +36,12 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
     """``parts`` has an erasure and its follow-up, if there is one."""
     erasure, backups = parts[0], image.backups
     topics = [image.topics[each] for each in erasure.topic_ids if each in image.topics]
+    ids = set(erasure.topic_ids)
+    deleted = {each.name for each in backups.former_topics if each.topic_id in ids}
     status = pb.ErasureStatus(
         number=erasure.number,
         created_ms=erasure.created_ms,
-        topics=sorted(topic.name for topic in topics),
+        topics=sorted(deleted.union(topic.name for topic in topics)),
         record_count=erasure.record_count,
         waits_for_backup=not all(part.is_backup_clean for part in parts),
         separate_backups=sorted(
@@ -48,6 +50,7 @@ def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.Era
     )
     if backups.origin is not None and backups.origin.cut_ms <= erasure.created_ms:
         status.restored_backup = f"{backups.origin.url.rstrip('/')}/{backups.origin.root}"
+    status.is_inherited = backups.origin is not None and not status.restored_backup
     unfinished = {node_id for part in parts for node_id in unreported_brokers(part, image.nodes)}
     awaits_alerts = erasure.has_alert_copies and len(parts) == 1
     for node_id, broker in brokers.items():

@@ -112,7 +112,8 @@ def show_erasures(output: Output, listing: pb.ListErasuresResponse) -> None:
         if status.missed_alerts:
             footer.append(f"erasure {status.number}: {MISSED_ALERTS}")
     rows = list(map(status_document, listing.erasures))
-    output.show(rows, Table(_COLUMNS, rows, empty="No erasures.", footer=footer))
+    cells = [{**row, "topics": ", ".join(row["topics"])} for row in rows]  # Wraps between names.
+    output.show(rows, Table(_COLUMNS, cells, empty="No erasures.", footer=footer))
 
 
 def show_other_copies(output: Output, status: pb.ErasureStatus, *, has_archive: bool) -> None:
@@ -135,5 +136,10 @@ def _backup_advice(status: pb.ErasureStatus) -> list[str]:
         advice.append(
             f"this cluster was restored from {status.restored_backup}, which it never changes; "
             "delete that backup, or erase the records in the original cluster too"
+        )
+    if status.restored_backup or status.is_inherited:
+        advice.append(
+            "this cluster cannot erase from other backups of the original cluster; delete those "
+            "that are older than the erasure"
         )
     return advice
