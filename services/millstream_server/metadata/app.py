@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Mapping
+from functools import cache
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from prometheus_client import CollectorRegistry
@@ -36,6 +37,7 @@ from millstream_server.runtime.system.interfaces import Clock, Files
 
 if TYPE_CHECKING:
     from millstream_server.archive.store.interface import ObjectStore
+    from millstream_server.metadata.backup_import import BackupImport
 
 # Interval at which ``wait_until_voting`` checks.
 _POLL_S = 0.05
@@ -148,10 +150,16 @@ class MetadataApp:
         self._version_upgrade = VersionUpgrade(
             self.controller, replicated, config.metadata_version_check_interval_ms
         )
-        if config.restore.url:
+
+        @cache
+        def importer() -> "BackupImport":
             from millstream_server.metadata.backup_import import BackupImport
 
-            self._import = BackupImport(self.controller, config, clock, restore_store)
+            return BackupImport(self.controller, config, clock, restore_store)
+
+        self.controller.import_backup = lambda request: importer().request(request)
+        if config.restore.url:
+            importer()
         self._servicer = ControllerServicer(
             self.controller,
             self.liveness,

@@ -6,6 +6,7 @@ import structlog
 
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.controller_service_pb2 import ImportBackup
 from millstream_server.archive.manifests.names import Stem
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
@@ -40,7 +41,19 @@ class BackupImport:
         self._clock = clock
         self._store = store
         self._task: asyncio.Task[None] | None = None
+        own = config.restore
+        self._wanted = ImportBackup(url=own.url, backup=own.backup, brokers=own.brokers)
+        self._failure = ""
+        controller.expect_import()
         controller.on_activity(self._activity_changed)
+
+    def request(self, wanted: ImportBackup) -> str:
+        """Import a node's backup unless this node names its own, and return the status."""
+        if not self._config.restore.url:
+            self._wanted = wanted
+        if self._task is None or self._task.done():
+            self._activity_changed(True)
+        return self._obstacle() or self._failure or "its metadata is being imported"
 
     def _activity_changed(self, active: bool) -> None:
         if self._task is not None:
@@ -53,21 +66,21 @@ class BackupImport:
             try:
                 await self._wait_for_cluster()
                 plan = plan or await self._load()
+                self._failure = ""
                 for request in plan.requests(controller.image):
                     await controller.execute(request)
             except (StoreError, ServiceError, points.NoSingleBackupError) as error:
-                _log.error(
-                    "importing the backup failed, retrying",
-                    reason=str(error).replace("--backup", "restore.backup"),
-                    **({"action": error.action} if isinstance(error, StoreError) else {}),
-                )
+                reason = str(error).replace("--backup", "restore.backup")
+                action = "to correct the URL, set restore.from and restart every node"
+                if isinstance(error, StoreError):
+                    action = f"{error.action.replace('archive.url', 'restore.from')}; {action}"
+                _log.error("importing the backup failed, retrying", reason=reason, action=action)
+                self._failure = f"the import failed: {reason}; {action}"
                 await asyncio.sleep(_RETRY_S)
         if plan is not None:
             _log.info("backup imported", topic_count=len(plan.original.topics))
             for warning in plan.warnings():
                 _log.warning("the restored cluster differs from the original", reason=warning)
-        elif controller.image.backups.origin is None:
-            _log.warning("restore.from is ignored, because the cluster is not empty")
 
     async def _wait_for_cluster(self) -> None:
         polls = 0
@@ -79,7 +92,7 @@ class BackupImport:
 
     def _obstacle(self) -> str:
         image, config = self._controller.image, self._config
-        needed = config.restore.brokers or config.defaults.replication_factor or len(config.voters)
+        needed = self._wanted.brokers or config.defaults.replication_factor or len(config.voters)
         if (running := sum(node.may_lead for node in image.nodes.values())) < needed:
             return f"{running} of {needed} brokers are running: start more, or set restore.brokers"
         if image.metadata_version < BACKUP_VERSION:
@@ -91,28 +104,28 @@ class BackupImport:
         return ""
 
     async def _load(self) -> ClusterImport:
-        config = self._config.restore
+        config, wanted = self._config.restore, self._wanted
         store = self._store or open_store(
-            config.url, endpoint=config.endpoint, region=config.region
+            wanted.url, endpoint=config.endpoint, region=config.region
         )
         try:
-            return ClusterImport(await self._find(store))
+            return ClusterImport(await self._find(store, wanted))
         finally:
             if store is not self._store:
                 await store.close()
 
-    async def _find(self, store: ObjectStore) -> Restore:
-        config, origin = self._config.restore, self._controller.image.backups.origin
+    async def _find(self, store: ObjectStore, wanted: ImportBackup) -> Restore:
+        origin = self._controller.image.backups.origin
         if origin is None:
-            root, point = await points.find_backup(store, config.backup)
-            return Restore(config.url, root, point, self._clock.wall_ms())
+            root, point = await points.find_backup(store, wanted.backup)
+            return Restore(wanted.url, root, point, self._clock.wall_ms())
         for name in await points.published_names(store, origin.root):
             if (stem := Stem.parse(name)) and stem.sequence == origin.sequence:
                 point = await points.read_published(store, origin.root, name)
                 if point.cut_ms == origin.cut_ms:
-                    return Restore(config.url, origin.root, point, origin.time_ms)
+                    return Restore(wanted.url, origin.root, point, origin.time_ms)
         raise ServiceError(
             Reason.UNKNOWN_RESOURCE,
-            f"{config.url} no longer has the point with which this restore began: "
+            f"{wanted.url} no longer has the point with which this restore began: "
             "restore again into empty data folders",
         )

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import structlog
+from msgspec.structs import replace
 
 from millstream_metadata.commands.apply import encode_entry
 from millstream_metadata.decisions.decide import decide
@@ -66,7 +67,10 @@ class Controller:
         self._take_over: asyncio.Task[None] | None = None
         self._deciding = asyncio.Lock()
         self._executes_pending = 0
+        self._defaults = config.defaults
         self._on_activity: list[ActivityCallback] = []
+        #: Handles ``ImportBackup``, and returns the status. Set it before the server starts.
+        self.import_backup: Callable[[pb.ImportBackup], str]
         consensus.on_leadership(self._leadership_changed)
         replicated.subscribe(self._image_changed)
 
@@ -89,6 +93,10 @@ class Controller:
         """Call ``callback(True)`` when this node becomes the active controller and
         ``callback(False)`` when it stops being it."""
         self._on_activity.append(callback)
+
+    def expect_import(self) -> None:
+        """Create no other topics until a backup is imported."""
+        self._defaults = replace(self._defaults, restores=True)
 
     def stop(self) -> None:
         """Stop deciding."""
@@ -113,6 +121,11 @@ class Controller:
 
     async def execute(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
         """Decide a write and commit it."""
+        if request.HasField("import_backup"):
+            if not self.is_active:
+                raise self.not_controller()
+            status = self.import_backup(request.import_backup) if self.image.awaits_import else ""
+            return pb.ExecuteResponse(import_status=status)
         if self._executes_pending >= self._config.executes_pending_max:
             raise ServiceError(Reason.THROTTLED, "too many metadata writes are waiting")
         self._executes_pending += 1
@@ -211,7 +224,7 @@ class Controller:
         if self._epoch is None:
             raise self.not_controller()
         return decide(
-            self.image, request, topic_id=self._random.randbytes(16), defaults=self._config.defaults
+            self.image, request, topic_id=self._random.randbytes(16), defaults=self._defaults
         )
 
     async def _commit_decision(self, decision: Decision) -> pb.ExecuteResponse:

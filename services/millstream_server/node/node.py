@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info
 
-from millstream_metadata.backups import check_imported
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
@@ -64,6 +63,7 @@ if TYPE_CHECKING:
     from millstream_server.coordinator.app import CoordinatorApp
     from millstream_server.kafka.port.exchange import DirectRoute
     from millstream_server.metadata.app import MetadataApp
+    from millstream_server.node.restoring import ImportWait
     from millstream_server.security.authentication.jwt.logins import JwtLogins
 
 _log = structlog.get_logger()
@@ -101,6 +101,8 @@ class Node:
         self._voters_file = VotersFile(self._folder.path, files)
         self._ready = False
         self._started = False
+        self._is_new_broker = False
+        self._import: ImportWait | None = None
         self._admin = AdminServer(
             self._metrics,
             lambda: self._ready,
@@ -168,14 +170,23 @@ class Node:
         if the cluster rejects this node, or if a new archive is unusable."""
         assert self._server is not None
         assert self._view is not None
+        if self._import is not None:
+            await self._import.request()  # Early, before a client of another node creates a topic.
         await self._take_part(self._view)
         if self._broker is not None:
             try:
                 await self._broker.check_archive()
             except ServiceError as error:
                 raise NodeStartError(str(error)) from None
-        if self._config.restore_from:
-            await self._wait_for_import(self._view)
+            archive = self._broker.replicas.context.archive
+            image = self._view.image
+            is_new = self._is_new_broker and not image.backups.commit and not image.backups.origin
+            if archive is not None and is_new and self._import is None:
+                from millstream_server.node.restoring import suggest_restore
+
+                await suggest_restore(archive.store, image.archive.archive_id)
+        if self._import is not None:
+            await self._wait_for_import(self._import, self._view)
             self._server.table.precondition = None
         if self._metadata is not None:
             await self._wait_until_voting(self._metadata, self._view)
@@ -376,6 +387,7 @@ class Node:
             from millstream_server.broker.app import BrokerApp
             from millstream_server.node.recovery_report import RecoveryReport
 
+            self._is_new_broker = not self._ballast.broker_files.exists(self._folder.log_path)
             self._broker = BrokerApp(
                 settings.broker_config(config, self._descriptor_limit, os.cpu_count() or 1),
                 identity,
@@ -402,9 +414,6 @@ class Node:
         server.table.gate = self._guard = Guard(
             self._security_config, self._view, self._clock, self._metrics, self._jwts
         )
-        if config.restore_from:
-            view = self._view
-            server.table.precondition = lambda: check_imported(view.image, restores=True)
         server.table.throttle = CallQuotas(self._guard.accounts)
         server.on_closed = self._guard.accounts.disconnected
         if identity.listeners and registration is not None:
@@ -413,6 +422,12 @@ class Node:
         self._public_metadata = MetadataServicer(self._view, cluster_config)
         if self._broker is not None:
             self._broker.attach(self._view, self._guard.authorizer)
+        if config.restore_from:
+            from millstream_server.node.restoring import ImportWait
+
+            progress = self._broker.replicas.context.backups if self._broker else None
+            self._import = ImportWait(config, self._view, progress)
+            server.table.precondition = self._import.check_imported
         if "coordinator" in identity.roles:
             from millstream_server.coordinator.app import CoordinatorApp
 
@@ -520,11 +535,13 @@ class Node:
         if self._broker is not None:
             self._ports.start_syslog(self._broker.line_store, self._guard)
 
-    async def _wait_for_import(self, view: ClusterView) -> None:
+    async def _wait_for_import(self, pending: ImportWait, view: ClusterView) -> None:
         """Clients would take the missing users and topics of an empty cluster for final."""
-        while (image := view.image).awaits_import:  # noqa: ASYNC110 - happens once per cluster
-            await asyncio.sleep(_PAUSE_S)
-        if image.security.acls and not self._config.authenticates:
+        try:
+            await pending.wait(is_first_start=self._is_new_broker)
+        except ServiceError as error:
+            raise NodeStartError(error.message) from None
+        if view.image.security.acls and not self._config.authenticates:
             problem = "the restored cluster has ACLs, but authentication.mode is off"
             _log.warning("check the security settings", problem=problem)
         self._start_kafka_and_syslog()

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#millstream/v1/restore_service.proto\x12\rmillstream.v1\"\x80\x01\n\x13RestoreTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08new_name\x18\x02 \x01(\t\x12\x14\n\x0cnew_topic_id\x18\x03 \x01(\x0c\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x05 \x01(\t\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\"U\n\x14RestoreTopicResponse\x12\x17\n\x0fpartition_count\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x10\n\x08warnings\x18\x03 \x03(\t\"\x19\n\x17\x44\x65scribeRestoresRequest\"u\n\x18\x44\x65scribeRestoresResponse\x12\x12\n\norigin_url\x18\x01 \x01(\t\x12\x16\n\x0eorigin_time_ms\x18\x02 \x01(\x03\x12-\n\x06topics\x18\x03 \x03(\x0b\x32\x1d.millstream.v1.RestoringTopic\"\xae\x01\n\x0eRestoringTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12 \n\x18\x66inished_partition_count\x18\x04 \x01(\r\x12\x17\n\x0fremaining_bytes\x18\x05 \x01(\x04\x12\x1b\n\x13unfinished_node_ids\x18\x06 \x03(\r\x12\x10\n\x08problems\x18\x07 \x03(\t2\xd3\x01\n\x0eRestoreService\x12W\n\x0cRestoreTopic\x12\".millstream.v1.RestoreTopicRequest\x1a#.millstream.v1.RestoreTopicResponse\x12h\n\x10\x44\x65scribeRestores\x12&.millstream.v1.DescribeRestoresRequest\x1a\'.millstream.v1.DescribeRestoresResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#millstream/v1/restore_service.proto\x12\rmillstream.v1\"\x80\x01\n\x13RestoreTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08new_name\x18\x02 \x01(\t\x12\x14\n\x0cnew_topic_id\x18\x03 \x01(\x0c\x12\x0b\n\x03url\x18\x04 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x05 \x01(\t\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\"U\n\x14RestoreTopicResponse\x12\x17\n\x0fpartition_count\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x10\n\x08warnings\x18\x03 \x03(\t\"\x19\n\x17\x44\x65scribeRestoresRequest\"\x8d\x01\n\x18\x44\x65scribeRestoresResponse\x12\x12\n\norigin_url\x18\x01 \x01(\t\x12\x16\n\x0eorigin_time_ms\x18\x02 \x01(\x03\x12-\n\x06topics\x18\x03 \x03(\x0b\x32\x1d.millstream.v1.RestoringTopic\x12\x16\n\x0ehas_own_backup\x18\x04 \x01(\x08\"\xae\x01\n\x0eRestoringTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12 \n\x18\x66inished_partition_count\x18\x04 \x01(\r\x12\x17\n\x0fremaining_bytes\x18\x05 \x01(\x04\x12\x1b\n\x13unfinished_node_ids\x18\x06 \x03(\r\x12\x10\n\x08problems\x18\x07 \x03(\t2\xd3\x01\n\x0eRestoreService\x12W\n\x0cRestoreTopic\x12\".millstream.v1.RestoreTopicRequest\x1a#.millstream.v1.RestoreTopicResponse\x12h\n\x10\x44\x65scribeRestores\x12&.millstream.v1.DescribeRestoresRequest\x1a\'.millstream.v1.DescribeRestoresResponse\"\x03\x90\x02\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,10 +40,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTORETOPICRESPONSE']._serialized_end=270
   _globals['_DESCRIBERESTORESREQUEST']._serialized_start=272
   _globals['_DESCRIBERESTORESREQUEST']._serialized_end=297
-  _globals['_DESCRIBERESTORESRESPONSE']._serialized_start=299
-  _globals['_DESCRIBERESTORESRESPONSE']._serialized_end=416
-  _globals['_RESTORINGTOPIC']._serialized_start=419
-  _globals['_RESTORINGTOPIC']._serialized_end=593
-  _globals['_RESTORESERVICE']._serialized_start=596
-  _globals['_RESTORESERVICE']._serialized_end=807
+  _globals['_DESCRIBERESTORESRESPONSE']._serialized_start=300
+  _globals['_DESCRIBERESTORESRESPONSE']._serialized_end=441
+  _globals['_RESTORINGTOPIC']._serialized_start=444
+  _globals['_RESTORINGTOPIC']._serialized_end=618
+  _globals['_RESTORESERVICE']._serialized_start=621
+  _globals['_RESTORESERVICE']._serialized_end=832
 # @@protoc_insertion_point(module_scope)

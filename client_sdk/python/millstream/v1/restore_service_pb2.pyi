@@ -118,10 +118,13 @@ class DescribeRestoresResponse(_message.Message):
     ORIGIN_URL_FIELD_NUMBER: _builtins.int
     ORIGIN_TIME_MS_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
+    HAS_OWN_BACKUP_FIELD_NUMBER: _builtins.int
     origin_url: _builtins.str
     """The URL of the backup from which the cluster was created. Empty: none."""
     origin_time_ms: _builtins.int
     """When that backup was taken, milliseconds since 1970 UTC."""
+    has_own_backup: _builtins.bool
+    """True if the cluster was created from a backup, and has taken a complete backup since."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoringTopic]:
         """Sorted by name. Topics that the caller may not describe have empty names and no problems."""
@@ -132,10 +135,11 @@ class DescribeRestoresResponse(_message.Message):
         origin_url: _builtins.str = ...,
         origin_time_ms: _builtins.int = ...,
         topics: _abc.Iterable[Global___RestoringTopic] | None = ...,
+        has_own_backup: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["origin_time_ms", b"origin_time_ms", "origin_url", b"origin_url", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_own_backup", b"has_own_backup", "origin_time_ms", b"origin_time_ms", "origin_url", b"origin_url", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -96,10 +96,13 @@ class BackupReport(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     CLEANUP_FAILS_FIELD_NUMBER: _builtins.int
     DELETED_TOPICS_FIELD_NUMBER: _builtins.int
+    IMPORT_PROBLEM_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """Why the last round failed, or skipped partitions. It may name any topic."""
     cleanup_fails: _builtins.bool
     """True if unused objects cannot be deleted."""
+    import_problem: _builtins.str
+    """Why the cluster lacks the backup that the broker's `restore.from` names."""
     @_builtins.property
     def deleted_topics(self) -> _containers.RepeatedCompositeFieldContainer[_monitoring_service_pb2.RestorableTopic]:
         """The deleted topics in the newest point, if they were requested."""
@@ -110,10 +113,11 @@ class BackupReport(_message.Message):
         error: _builtins.str = ...,
         cleanup_fails: _builtins.bool = ...,
         deleted_topics: _abc.Iterable[_monitoring_service_pb2.RestorableTopic] | None = ...,
+        import_problem: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cleanup_fails", b"cleanup_fails", "deleted_topics", b"deleted_topics", "error", b"error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cleanup_fails", b"cleanup_fails", "deleted_topics", b"deleted_topics", "error", b"error", "import_problem", b"import_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

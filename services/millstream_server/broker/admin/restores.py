@@ -4,8 +4,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from millstream.v1 import restore_service_pb2 as pb
+from millstream_metadata.backups import check_imported
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreReport, RestoreSource
+from millstream_server.broker.monitoring.backup_metrics import backup_facts
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Operation, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
@@ -35,8 +37,10 @@ class RestoreServicer:
         """List the topics that have restore sources."""
         image = await self._context.cluster.read_barrier()
         response = pb.DescribeRestoresResponse()
+        check_imported(image, restores=False)
         if origin := image.backups.origin:
             response.origin_url, response.origin_time_ms = origin.url, origin.cut_ms
+            response.has_own_backup = backup_facts(self._context).newest_ms > origin.time_ms
         sources = defaultdict(list)
         for source in image.backups.sources.values():
             sources[source.topic_id].append(source)

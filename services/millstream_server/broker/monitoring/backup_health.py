@@ -33,9 +33,13 @@ class BackupFacts(NamedTuple):
     @property
     def at_risk_ms(self) -> int | None:
         """The age of the newest complete backup of either kind, or None if there is none."""
+        return max(0, self.now_ms - self.newest_ms) if self.newest_ms else None
+
+    @property
+    def newest_ms(self) -> int:
+        """The time of the newest complete backup of either kind, or 0."""
         separate = (known.cut_ms for known in self.image.backups.destinations.values())
-        newest_ms = max((self._complete_ms, *separate))
-        return max(0, self.now_ms - newest_ms) if newest_ms else None
+        return max((self._complete_ms, *separate))
 
     @property
     def is_overdue(self) -> bool:
@@ -87,6 +91,7 @@ def backup_findings(facts: BackupFacts, may_name: Callable[[str], bool]) -> list
     """Return the findings. Only a critical one makes scripts wait."""
     findings = [
         *_check_backup(facts, may_name),
+        *_check_import(facts),
         *_check_restores(facts.image, may_name),
         *_check_destinations(facts.image),
         *_check_erasures(facts),
@@ -119,6 +124,13 @@ def _check_backup(facts: BackupFacts, may_name: Callable[[str], bool]) -> Iterat
             "and their permission to list and delete objects"
         )
         yield Finding(Code.BACKUP_CLEANUP_FAILING, Severity.WARNING, text)
+
+
+def _check_import(facts: BackupFacts) -> Iterator[Finding]:
+    state = facts.image.backups
+    problem = max((report.import_problem for report in facts.reports), default="")
+    if problem and (state.origin is None or state.is_importing):  # Reports may be out of date.
+        yield Finding(Code.NOT_RESTORED, Severity.CRITICAL, problem)
 
 
 def _check_restores(image: Image, may_name: Callable[[str], bool]) -> Iterator[Finding]:

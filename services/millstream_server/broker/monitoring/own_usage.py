@@ -75,6 +75,7 @@ class OwnUsage:
             archive=archive_report(self._replicas),
             backup=pb.BackupReport(
                 error=backups.error,
+                import_problem=backups.import_problem,
                 cleanup_fails=bool(backups.cleanup_error),
                 deleted_topics=backups.deleted_topics if request.include_deleted_topics else (),
             ),

@@ -8,9 +8,15 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.commands.backup import checked_url
-from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished, UsageError
+from millstream_server.cli.invocation.failures import (
+    EXIT_FAILED,
+    CommandError,
+    Finished,
+    UsageError,
+)
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cluster.health_rules import Code
 from millstream_server.runtime.text.quantities import format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -111,7 +117,8 @@ def _restore_topic(invocation: Invocation, url: str, backup: str, topic: str, na
     output.note(
         f"would restore {size} into the new topic {name}"
         if invocation.dry_run
-        else f"topic {name} created; `millstream restore status` shows the copy of its {size}"
+        else f"topic {name} created; `millstream restore status` shows the progress of copying "
+        f"its {size}"
     )
     output.show({"name": name, **_document(response)})
 
@@ -132,9 +139,31 @@ def _show_status(invocation: Invocation) -> None:
     ]
     problems = [f"{topic.name}: {text}" for topic in response.topics for text in topic.problems]
     empty = "no restore is in progress: the cluster has all its records in its own storage"
+    if not response.origin_url:
+        with invocation.admin() as admin:
+            findings = admin.describe_health().findings
+        for finding in findings:
+            if finding.code == Code.NOT_RESTORED:
+                raise CommandError(finding.text)
     output.show(_document(response), Table(_COLUMNS, rows, empty=empty, footer=problems))
+    if response.origin_url:
+        output.note(_advice(response))
     if problems:
         raise Finished(EXIT_FAILED)
+
+
+def _advice(response: Any) -> str:
+    if any(topic.url == response.origin_url for topic in response.topics):
+        return "keep the old backup: its records are still being copied"
+    if not response.has_own_backup:
+        return (
+            "keep the old backup: this cluster has no complete backup of its own yet; see "
+            "`millstream backup status`"
+        )
+    return (
+        "the cluster has its own backup, so you need the old backup only for topics and records "
+        "that were deleted before the restore; if both share a URL, delete only the old folder"
+    )
 
 
 def _document(value: Any) -> Any:

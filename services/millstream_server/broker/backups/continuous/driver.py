@@ -24,6 +24,8 @@ from millstream_server.runtime.text.quantities import counted
 _log = structlog.get_logger()
 # The delay before the first retry, which then doubles up to 16 s.
 _RETRY_MS = 250
+# The interval between the end of a restore and the first complete point.
+_RESTORED_INTERVAL_MS = 10_000
 
 
 class Driver:
@@ -129,7 +131,16 @@ class Driver:
         commit = self._seen
         if commit and any(erasure.number > commit.erasure for erasure in self._open_erasures()):
             return True
-        return bool(self._interval_ms) and now_ms >= self._due_ms
+        if self._progress.import_problem and self._cluster.image.awaits_import:
+            return False  # An empty backup could be mistaken for the one to restore.
+        return bool(self._interval_ms) and (now_ms >= self._due_ms or self._is_due_after_restore())
+
+    def _is_due_after_restore(self) -> bool:
+        state, commit = self._cluster.image.backups, self._seen or BackupCommit()
+        if state.origin is None or state.is_importing or state.sources:
+            return False
+        age_ms = self._clock.wall_ms() - commit.cut_ms
+        return commit.complete_ms <= state.origin.time_ms and age_ms >= _RESTORED_INTERVAL_MS
 
     def _respond(self, count: int, error: ServiceError | None) -> None:
         for request in self._requests[:count]:
