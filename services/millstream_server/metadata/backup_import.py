@@ -117,7 +117,7 @@ class BackupImport:
     async def _find(self, store: ObjectStore, wanted: ImportBackup) -> Restore:
         origin = self._controller.image.backups.origin
         if origin is None:
-            root, point = await points.find_backup(store, wanted.backup)
+            root, point = await points.find_backup(store, wanted.backup, _warn_of_choice)
             return Restore(wanted.url, root, point, self._clock.wall_ms())
         for name in await points.published_names(store, origin.root):
             if (stem := Stem.parse(name)) and stem.sequence == origin.sequence:
@@ -129,3 +129,7 @@ class BackupImport:
             f"{wanted.url} no longer has the point with which this restore began: "
             "restore again into empty data folders",
         )
+
+
+def _warn_of_choice(text: str) -> None:
+    _log.warning("check the choice of backup", reason=text.replace("--backup", "restore.backup"))
