@@ -529,7 +529,8 @@ class NodeConfig(BaseModel):
         "",
         "The URL of a backup or an archive from which an empty cluster restores itself. Set it on "
         "every node. It is read with the archive's credentials, endpoint and region. A cluster "
-        "that is not empty ignores it.",
+        "that is already in use is not restored: a new broker then fails to start, and other "
+        "brokers report a critical health problem.",
     )
     restore_backup: str = _key(
         "restore.backup", "", "The backup to restore, if restore.from has several."
