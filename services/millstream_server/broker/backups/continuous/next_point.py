@@ -21,6 +21,11 @@ from millstream_server.cluster.backup_calls import commit_backup
 from millstream_server.storage.model.log_key import LogKey
 
 _ATTEMPTS = 3
+_CHANGED = "the backup has changed during this round"
+
+
+class _SupersededError(Exception):
+    """Another driver has committed the point. Unlike a ServiceError, this is not retried."""
 
 
 class NextPoint:
@@ -63,7 +68,10 @@ class NextPoint:
         """Run the round, and commit its point. Raises StoreError and ServiceError."""
         context, root = self._context, self._previous.root
         for _ in range(_ATTEMPTS):
-            result = await self._round.run(lost_keys)
+            try:
+                result = await self._round.run(lost_keys)
+            except _SupersededError:
+                raise ServiceError(Reason.UNAVAILABLE, _CHANGED) from None
             ref = await write_point(context.archive.store, root, result.point, context.random)
             backups = _partitions(self._previous._replace(point=result.point))
             changed = [
@@ -74,7 +82,7 @@ class NextPoint:
             ]
             published = await ensure_published(context)
             if not self.follows(published):
-                raise ServiceError(Reason.UNAVAILABLE, "the backup has changed during this round")
+                raise ServiceError(Reason.UNAVAILABLE, _CHANGED)
             if not any(self._is_unpinned(published.image, key) for key in changed):
                 await commit_backup(self._cluster, self._commit(result, ref, backups.values()))
                 return result
@@ -99,6 +107,8 @@ class NextPoint:
 
     async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> Results:
         image = self._cluster.image
+        if (commit := image.backups.commit) and commit.sequence > self._previous.sequence:
+            raise _SupersededError
         common = CopyPartitionsRequest(
             archive_id=self._previous.image.archive.archive_id,
             cut_id=cut.cut_id,
