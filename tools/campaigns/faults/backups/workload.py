@@ -23,7 +23,8 @@ from tools.campaigns.faults.backups.restoring import read_records, restore
 from tools.campaigns.faults.world import FSYNC_TOPICS, World
 
 _PAUSE_S = (1.0, 10.0)
-_KILLED = 0.5
+# The share of the separate backups that are killed.
+_KILLED = 0.4
 
 
 class Backups:
@@ -47,10 +48,10 @@ class Backups:
         self._leaks.create_topics()
         for _ in range(3):
             self._leaks.write()
-        self._commands.retry("backup", self._separate.as_uri())
-        if archive := self._world.archive:
-            keys = archive.bucket.keys
-            wait_until(lambda: "/backups/published/" in str(keys()), "a backup", 0.5, LIMIT_S)
+        self._spawn(self._commands.retry, "backup", self._separate.as_uri())
+        if self._world.archive:
+            self._spawn(self._commands.retry, "backup")
+        self.wait()
         self._backing_up = self._spawn(self._repeat, self._back_up)
         self._erasing = self._spawn(self._repeat, self._leak_and_erase)
 
@@ -70,7 +71,7 @@ class Backups:
         self._spawn(self._check)
 
     def wait(self) -> None:
-        """Wait for the checks and the restores."""
+        """Wait for the work that has begun."""
         for thread in self._threads:
             thread.join()
 
