@@ -40,8 +40,9 @@ class Manifest:
         self.keys = {head_key, *(f"{self._folder}/{ref['name']}" for ref in references)}
         self.unpublished_key = f"{self._folder}/{head['name']}"
 
-    def entries(self, segment: Any) -> list[Entry]:
-        """Verify the objects of a segment, and return the content of each of its offsets."""
+    def entries(self, segment: Any, erased: Callable[[int], bool] = lambda _: False) -> list[Entry]:
+        """Verify the objects of a segment, and return the content of each of its offsets.
+        ``erased`` tells whether an offset may lack a record."""
         files = {ref["name"]: self._verified(ref) for ref in _references(segment)}
         name = segment["outline"]["name"]
         offsets = range(segment["base_offset"], segment["end_offset"])
@@ -51,7 +52,9 @@ class Manifest:
             for entry in entries_of(name, list(files), files.__getitem__)
             if entry.offset >= offsets.start or not entry.value.startswith(MARKER)
         ]
-        if [entry.offset for entry in entries] != list(offsets):
+        found = [entry.offset for entry in entries]
+        holes = set(filter(erased, set(offsets).difference(found)))
+        if found != [offset for offset in offsets if offset not in holes]:
             raise ValueError(f"{name} does not have exactly the offsets in {offsets}")
         rows = self.rows(segment)
         if len(set(rows) & set(entries)) != len(rows):

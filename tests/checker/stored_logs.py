@@ -60,6 +60,14 @@ def entries_of(name: str, names: Sequence[str], read: Callable[[str], bytes]) ->
         yield from found
 
 
+def decoded_batches(data: bytes) -> Iterator[tuple[BatchHeader, list[Entry]]]:
+    """Yield framed batches with their entries, except placeholders. Raises ValueError."""
+    for frame in iterate_frames(data):
+        batch = data[frame.batch_start : frame.end]
+        if not is_placeholder(header := parse_header(batch)):
+            yield header, list(_decoded(batch, header))
+
+
 def _parquet_of(outline: str, names: Sequence[str]) -> str:
     """A truncation renames the outline, so only the id at the end of both names is the same."""
     ending = outline.rpartition("-")[2].replace(".outline", ".parquet")

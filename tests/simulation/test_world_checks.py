@@ -258,7 +258,9 @@ class OneLog:
         process = SimpleNamespace(name="b1#1")
         broker = SimpleNamespace(serves=True, host="b1", process=process, disk=self.disk, app=app)
         world: Any = SimpleNamespace(
-            settings=SimpleNamespace(has_sealing=False, has_archive=False), brokers=[broker]
+            settings=SimpleNamespace(has_sealing=False, has_archive=False),
+            secrets=SimpleNamespace(topics=()),
+            brokers=[broker],
         )
         self.invariants = Invariants(world, History())
 

@@ -12,7 +12,7 @@ from millstream_server.broker.app import BrokerApp
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
 
-# The branches of sealing and archiving, by the name of the world's counter.
+# The branches of sealing, archiving and backups, by the name of the world's counter.
 _COUNTED = {
     "seals": "16: segments sealed",
     "seals_with_aborts": "16: aborted transaction sealed",
@@ -39,6 +39,11 @@ _COUNTED = {
     "abandoned_objects_deleted": "49: abandoned upload deleted",
     "archived_partitions_deleted": "49: tiered topic deleted",
     "archive_failed_deletes": "49: deletion failed",
+    "points": "50: backup point committed",
+    "points_sharing_archive": "50: backup shares archived segments",
+    "points_with_trims": "51: trimmed records kept",
+    "points_with_deleted_topics": "51: deleted topic kept",
+    "erasures": "54: erasure completed",
 }
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (

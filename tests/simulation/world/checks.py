@@ -73,7 +73,7 @@ class Invariants:
         # Every batch by (key, base offset, leader epoch).
         self._matching: dict[tuple[LogKey, int, int], StoredBatch] = {}
         self._scans: dict[tuple[str, LogKey], LogScan] = {}
-        self.sealed_logs = SealedLogs()
+        self.sealed_logs = SealedLogs(world)
         self._tiers = Tiers(world)
         # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
@@ -306,7 +306,8 @@ class Invariants:
                 sound = replica.log.failure is None and machine.host not in self.rotten_hosts
                 if not sound or replica.state.role is Role.IDLE:
                     continue
-                if self._world.settings.has_sealing and not replica.internal:
+                has_secrets = replica.state.topic in self._world.secrets.topics
+                if has_secrets or (self._world.settings.has_sealing and not replica.internal):
                     self._look_at_sealed_log(machine, key, replica)
                 elif replica.log.config.compacted:
                     self._look_at_compacted_log(machine, replica)

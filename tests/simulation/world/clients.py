@@ -5,6 +5,7 @@ They record all their operations and results in the history, which the checker v
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import grpc
@@ -18,6 +19,7 @@ from millstream._producer.async_producer import AsyncProducer
 from millstream.record.wire import RawFetchResponse
 from millstream.v1 import broker_service_pb2 as pb
 from tests.checker.history import History, Send
+from tests.simulation.world.backups.secrets import SECRET_KEY
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.process import Process
 from tests.simulation.world.world import World
@@ -126,6 +128,8 @@ class Writer:
         await producer.close()
 
     async def _send(self, producer: AsyncProducer, partition: int) -> None:
+        if secret := self.world.secrets.draw(self.topic, self.process.random):
+            self.process.spawn(self._send_secret(producer, partition, secret))
         self._sent += 1
         value = f"{self.number}.{self._sent}"
         send = self.history.invoke_send(
@@ -145,6 +149,12 @@ class Writer:
         task = asyncio.get_running_loop().create_task(self._note(send, receipt))
         # The process keeps a reference to the task. The name helps with debugging.
         task.set_name(f"send {value}")
+
+    async def _send_secret(self, producer: AsyncProducer, partition: int, secret: bytes) -> None:
+        with suppress(MillstreamError):
+            await (await producer.send(self.topic, secret, key=SECRET_KEY, partition=partition))
+            # With acks=1, the record may be absent from one leader's log, and in the next one's.
+            self.world.secrets.note(self.topic, secret, lambda: self._acks == "all")
 
     async def _note(self, send: Send, receipt: Any) -> None:
         try:

@@ -7,6 +7,7 @@ from random import Random
 
 from tests.simulation.world.administration import Operator
 from tests.simulation.world.archive.faults import ArchiveFaults
+from tests.simulation.world.backups.erasures import Erasures
 from tests.simulation.world.disk_faults import DiskFaults
 from tests.simulation.world.group_faults import GroupFaults
 from tests.simulation.world.groups import Groups
@@ -50,6 +51,7 @@ class FaultInjector:
         self._groups = GroupFaults(world, groups, self.boot)
         self._transactions = TransactionFaults(world, programs, operator)
         self._archive = ArchiveFaults(world, plan.topics, operator, self.strike)
+        self.erasures = Erasures(world, self.strike)
         self._plan = plan
         self._operator = operator
         self._promises = promises
@@ -64,7 +66,14 @@ class FaultInjector:
 
     def strike(self, fault: Fault) -> None:
         """Inject a fault now."""
-        others = (self._network, self.disks, self._groups, self._transactions, self._archive)
+        others = (
+            self._network,
+            self.disks,
+            self._groups,
+            self._transactions,
+            self._archive,
+            self.erasures,
+        )
         elsewhere = next((one for one in others if hasattr(one, fault.kind)), None)
         name = fault.kind if elsewhere is not None else f"_{fault.kind}"
         done = getattr(elsewhere or self, name)(fault)
@@ -374,4 +383,5 @@ class FaultInjector:
             self.boot(machine)
         self._groups.heal()
         self._archive.heal()
+        self.erasures.heal()
         self.tell("everything is healed")

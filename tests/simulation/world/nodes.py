@@ -34,7 +34,7 @@ from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
-from millstream_server.metadata.config import MetadataConfig
+from millstream_server.metadata.config import MetadataConfig, RestoreConfig
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.folders import make_durable_folder
@@ -42,11 +42,13 @@ from millstream_server.storage.model.errors import StorageError
 from tests.fakes.authorizer import open_authorizer
 from tests.fakes.memory_files import MemoryFiles
 from tests.simulation.world.archive.store import ARCHIVE_CONFIG
+from tests.simulation.world.backups.workers import SimSearchWorkers
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.decisions import JudgedMachine
 from tests.simulation.world.executor import SimExecutor, Speed
 from tests.simulation.world.kafka.port import KAFKA_PORT, SimKafkaPort
 from tests.simulation.world.loop import CURRENT
+from tests.simulation.world.plan import BackupPlan
 from tests.simulation.world.process import Killed, Process
 from tests.simulation.world.sealing.workers import SimWorkers
 from tests.simulation.world.server import SimServer
@@ -237,7 +239,7 @@ class Machine(ABC):
         """The identity of the process. With Kafka's clients, each machine is a rack of its own."""
         kafka = self.world.kafka and role != "metadata"
         return NodeIdentity(
-            cluster_id=CLUSTER_ID,
+            cluster_id=self.world.settings.cluster_id,
             node_id=self.node_id,
             incarnation_id=process.random.randbytes(16),
             host=self.host,
@@ -327,6 +329,7 @@ class BrokerMachine(Machine):
             metrics=CollectorRegistry(),
             executor=lambda name: SimExecutor(process, name, self.speed),
             sealed_jobs=partial(SimWorkers, self, process),
+            search_workers=SimSearchWorkers(self.disk),
             archive_store=world.archive.connect(process) if world.settings.has_archive else None,
             dial=dial,
         )
@@ -410,7 +413,8 @@ class MetadataMachine(Machine):
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
 
-        needs_features = world.settings.has_transactions or world.settings.has_sealing
+        settings = world.settings
+        needs_features = settings.has_transactions or settings.has_sealing or settings.has_archive
         held_back = world.seed <= LAST_HELD_BACK_SEED and not needs_features
         version_max = 1 if held_back else 0
 
@@ -429,6 +433,7 @@ class MetadataMachine(Machine):
             random=process.random,
             metrics=CollectorRegistry(),
             probe=SimReconnectProbe(world, self.host),
+            restore_store=world.archive.connect(process),
         )
         self._server = server
         await self.app.open()
@@ -454,8 +459,10 @@ class Settings:
         *,
         sealing: bool,
         tiering: bool,
+        backup: BackupPlan | None,
     ) -> None:
-        self.has_archive = tiering
+        self.cluster_id = CLUSTER_ID
+        self.has_archive = tiering or backup is not None
         self.has_sealing = sealing
         self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
@@ -466,7 +473,15 @@ class Settings:
             scrub_interval_ms=_SCRUB_MS,
             compaction_interval_ms=_COMPACTION_MS,
         )
-        if tiering:
+        if backup is not None:
+            archive = replace(
+                ARCHIVE_CONFIG,
+                delete_delay_ms=backup.grace_ms,
+                backup_interval_ms=backup.interval_ms,
+                backup_retention_ms=backup.retention_ms,
+            )
+            self.broker = replace(self.broker, archive=archive)
+        elif tiering:
             self.broker = replace(self.broker, archive=ARCHIVE_CONFIG)
         if self.has_transactions or tiering:
             self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
@@ -488,4 +503,13 @@ class Settings:
             # Members that start together share the first generation, so only faults cause others.
             classic_gathering_ms=700,
             transactions=transactions or TransactionConfig(),
+        )
+
+    def restore(self, brokers: int) -> None:
+        """Configure a new cluster that restores the backup in the bucket."""
+        self.cluster_id = "restored"
+        self.metadata = replace(
+            self.metadata,
+            restore=RestoreConfig(url="memory://archive", brokers=brokers),
+            defaults=replace(self.metadata.defaults, restores=True, has_archive=True),
         )

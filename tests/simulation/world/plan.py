@@ -43,6 +43,7 @@ CLASSES: dict[str, tuple[float, float]] = {
 # The probability that a schedule has a slow disk, and how long its syncs take.
 _SLOW_BROKER = 0.3
 SLOW_SYNC_S = (0.05, 0.3)
+_WEEK_MS = 7 * 24 * 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,8 @@ class Fault:
     # The severity, from 0 to 1.
     amount: float = 0.0
     lasts_s: float = 0.0
+    # For a fault during an upload: a part of the key that triggers it.
+    stage: str = ""
 
     def __str__(self) -> str:
         return (
@@ -152,6 +155,23 @@ class ProgramPlan:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupPlan:
+    """The continuous backup of a schedule."""
+
+    interval_ms: int
+    retention_ms: int = _WEEK_MS
+    # How long the archive keeps unused objects.
+    grace_ms: int = 1_000
+    # True if the schedule waits until the unused objects are deleted, which takes long.
+    awaits_cleanup: bool = False
+
+    @property
+    def expires(self) -> bool:
+        """True if deleted records leave the backup during the schedule."""
+        return self.retention_ms < _WEEK_MS
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     """A schedule."""
 
@@ -182,6 +202,12 @@ class Plan:
     programs: tuple[ProgramPlan, ...] = ()
     epoch_max: int = 32_767
     id_expiration_ms: int | None = None
+    backup: BackupPlan | None = None
+
+    @property
+    def erases(self) -> bool:
+        """True if its writers send secrets, which an operator erases."""
+        return any(fault.kind == "erase" for fault in self.faults)
 
     @property
     def sealing(self) -> bool:

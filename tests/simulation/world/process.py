@@ -23,7 +23,7 @@ class Killed(BaseException):
 
 
 # The simulation's wall clocks start at 2026-01-01.
-_WALL_MS = 1_767_225_600_000
+WALL_MS = 1_767_225_600_000
 # Closing a coroutine ends at the next ``await`` of its cleanup code, so it is closed repeatedly.
 _CLEANUP_AWAITS_MAX = 5
 
@@ -75,7 +75,7 @@ class Process:
 
     def wall_ms(self) -> int:
         """See ``Clock``."""
-        return _WALL_MS + int(self.loop.now * 1000) + self.wall_offset_ms
+        return WALL_MS + int(self.loop.now * 1000) + self.wall_offset_ms
 
     def wall_s(self) -> float:
         """See the SDK's ``Clock``."""

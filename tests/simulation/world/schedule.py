@@ -4,18 +4,21 @@ finish, and checks the result."""
 import random as random_module
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 from typing import Any, cast
 
 from millstream_server.broker.replicas.partition import Role
 from millstream_server.coordinator.transactions.config import TransactionConfig
-from millstream_server.storage.model.errors import StorageError
+from tests.checker.backups import Backup
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge
 from tests.simulation.world.administration import Operator
 from tests.simulation.world.archive.checks import ArchiveChecks
+from tests.simulation.world.backups.points import Points
+from tests.simulation.world.backups.restore import Restore
+from tests.simulation.world.backups.verdict import BackupVerdict
 from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
@@ -42,6 +45,8 @@ _UNAIDED_S = 30.0
 _STEP_S = 0.25
 # Longer than any transaction timeout, with the failover of its coordinator.
 _STABLE_S = 40.0
+# An erasure may watch the archive for two minutes before it deletes objects.
+_ERASURE_S = 200.0
 # When new consumers begin to read a tiered topic, as shares of the schedule's duration.
 _REREADS = (0.35, 0.7)
 # Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
@@ -87,22 +92,45 @@ def play(plan: Plan) -> Report:
     """Run a schedule, and return a report with any violations."""
     # Seed the standard library's own randomness (asyncio, uuid) as well.
     random_module.seed(plan.seed)
-    faults = QuorumFaults(plan.lose_outcome, plan.lose_entry, lag_s=plan.voter_lag_s)
-    with simulation(
-        lambda: World(
-            plan.seed,
-            brokers=plan.brokers,
-            voters=plan.voters,
-            quorum_faults=faults,
-            lag_ms=plan.lag_ms,
-            coordinators=plan.coordinators,
-            kafka=plan.kafka,
-            transactions=_transaction_config(plan),
-            sealing=plan.sealing,
-            tiering=plan.tiering,
-        )
-    ) as world:
-        return _Schedule(world, plan).run()
+    with simulation(partial(_new_world, plan)) as world:
+        schedule = _Schedule(world, plan)
+        report = schedule.run()
+    if schedule.remains and not report.violations:
+        _restore(plan, report, *schedule.remains)
+    return report
+
+
+def _restore(plan: Plan, report: Report, objects: dict[str, bytes], backup: Backup) -> None:
+    # With the same seed, the new cluster would draw the ids of the original.
+    with simulation(partial(_new_world, replace(plan, seed=~plan.seed), restores=True)) as world:
+        for machine in world.machines:
+            machine.wall_offset_ms = int(1000 * report.simulated_s)
+        report.story.append(f"a new cluster restores point {backup.sequence}")
+        try:
+            Restore(world, plan, objects, backup).run()
+        except Violation as violation:
+            report.violations.append((violation.name, violation.text))
+        report.violations += world.errors()
+        report.counts["restores"] = 1
+        report.events += world.loop.events
+        report.trace ^= world.loop.trace
+
+
+def _new_world(plan: Plan, *, restores: bool = False) -> World:
+    return World(
+        plan.seed,
+        brokers=plan.brokers,
+        voters=plan.voters,
+        quorum_faults=QuorumFaults(plan.lose_outcome, plan.lose_entry, lag_s=plan.voter_lag_s),
+        lag_ms=plan.lag_ms,
+        coordinators=plan.coordinators,
+        kafka=plan.kafka,
+        transactions=_transaction_config(plan),
+        sealing=plan.sealing,
+        tiering=plan.tiering,
+        backup=plan.backup,
+        restores=restores,
+    )
 
 
 def _transaction_config(plan: Plan) -> TransactionConfig | None:
@@ -120,6 +148,11 @@ class _Schedule:
         self.history = History()
         self._invariants = Invariants(world, self.history)
         self._archive = ArchiveChecks(world, self._invariants)
+        self._points = Points(world)
+        # The bucket and its newest point just before the faults were healed.
+        self.remains: tuple[dict[str, bytes], Backup] | None = None
+        if plan.erases:
+            world.secrets.topics = {topic.name for topic in plan.topics if not topic.compacted}
         self._keyed = KeyedSends()
         self._findings = Findings(self._invariants.highest_watermark)
         self._operator = Operator(world)
@@ -157,19 +190,7 @@ class _Schedule:
         report.violations += self._groups.found
         lossy = {self._name_of(key) for key in self._invariants.excused}
         report.violations += self._findings.violations(lossy)
-        for message, error, process in world.loop.failures:
-            report.violations.append(("unhandled-error", f"{process}: {message}: {error!r}"))
-        for event, error, process in world.logged:
-            if error is not None and not isinstance(error, OSError | StorageError):
-                report.violations.append(("logged-error", f"{process}: {event}: {error!r}"))
-        for process in world.processes:
-            for task in process.tasks if process.alive else ():
-                # The exception was never retrieved. asyncio would log it when it finalises the
-                # task.
-                if task.done() and not task.cancelled() and task._log_traceback:
-                    name = getattr(task.get_coro(), "__qualname__", "a task")
-                    text = f"{process.name}: {name}: {task.exception()!r}"
-                    report.violations.append(("task-died", text))
+        report.violations += world.errors()
         report.events, report.trace = world.loop.events, world.loop.trace
         report.simulated_s = world.loop.now
         report.acknowledged = world.counts.get("acknowledged", 0)
@@ -195,6 +216,8 @@ class _Schedule:
         for share in _REREADS if plan.tiering else ():
             world.loop.call_in(share * plan.lasts_s, self._read_again)
         world.run_for(plan.lasts_s)
+        if point := self._points.published:
+            self.remains = dict(world.archive.bucket.objects), point.backup
         for writer in self._writers:
             writer.stopping = True
         self._injector.heal()
@@ -242,7 +265,8 @@ class _Schedule:
             acknowledged=self._acknowledged,
         )
         deletes = any(
-            fault.kind in ("delete_records", "compact_topic") for fault in self._plan.faults
+            fault.kind in ("delete_records", "compact_topic", "erase")
+            for fault in self._plan.faults
         )
         writer.records_go = deletes or any(t.compacted or t.retained for t in self._plan.topics)
         return writer
@@ -282,11 +306,16 @@ class _Schedule:
             self._resume_archiving()
         if self._plan.programs:
             self._finish_transactions()
+        self._until(self._injector.erasures.are_complete, _ERASURE_S, "erasure-stuck")
         if self._plan.sealing:
             self._until(self._all_sealed, _STABLE_S, "sealing-stuck")
         if self._plan.tiering:
             self._until(self._all_archived, _STABLE_S, "archiving-stuck")
-            self._until(lambda: not self._archive.garbage(), _STABLE_S, "garbage-stays")
+        if backup := self._plan.backup:
+            is_current = partial(self._points.is_current, self._world.loop.now)
+            self._until(is_current, _STABLE_S, "backup-stuck")
+        if backup.awaits_cleanup if backup else self._plan.tiering:
+            self._until(lambda: not self._garbage(), _STABLE_S, "garbage-stays")
         self._read_again()
         for reader in self._readers:
             reader.until = self._end_of(reader.topic, reader.partition)
@@ -295,6 +324,9 @@ class _Schedule:
         )
         ends = {(reader.topic, reader.partition): reader.until or 0 for reader in self._readers}
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
+
+    def _garbage(self) -> list[str]:
+        return [key for key in self._archive.garbage() if not self._points.keeps(key)]
 
     def _all_sealed(self) -> bool:
         """True if the replicas have sealed every record, or none if their topic is compacted."""
@@ -435,7 +467,10 @@ class _Schedule:
         ]
         if self._plan.tiering:
             lines += [str(machine.app.replicas.context.archiving.partitions) for machine in serving]
-            lines += [f"unused: {key}" for key in self._archive.garbage()]
+            lines += [f"unused: {key}" for key in self._garbage()]
+        if self._plan.backup:
+            lines += [f"backup: {one.app.replicas.context.backups.error}" for one in serving]
+            lines.append(str(self._injector.erasures))
         return "\n    ".join([*lines, str(self._groups), str(self._transactions)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:
@@ -496,6 +531,8 @@ class _Schedule:
         if self._plan.tiering:
             self._report.violations += self._archive.row_violations(self._offsets_read())
             self._check_start_offsets(excuses)
+        if self._plan.backup:
+            self._judge_backups(excuses)
         deleted = {
             send
             for send in self.history.sends
@@ -513,6 +550,16 @@ class _Schedule:
         for anomaly in judge(self.history, expectations):
             if anomaly.name in _NEVER_EXCUSED or anomaly.key not in outdone:
                 self._report.violations.append((anomaly.name, str(anomaly)))
+
+    def _judge_backups(self, excuses: Excuses) -> None:
+        sends = [
+            send
+            for send in (*self.history.sends, *self._keyed.history.sends)
+            if send.offset is not None and self._is_visible(send)
+        ]
+        verdict = BackupVerdict(self._plan, sends, self._keyed, self._transactions.ledger, excuses)
+        self._report.violations += verdict.violations(self._points.committed.values())
+        self._report.violations += self._injector.erasures.violations()
 
     def _check_start_offsets(self, excuses: Excuses) -> None:
         """The history misses a lost prefix if a consumer has read it before."""

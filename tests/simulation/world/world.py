@@ -3,7 +3,7 @@
 import gc
 import logging
 import sys
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from random import Random
 from typing import Any
@@ -11,12 +11,15 @@ from typing import Any
 import structlog
 
 from millstream_server.coordinator.transactions.config import TransactionConfig
+from millstream_server.storage.model.errors import StorageError
 from tests.simulation.world.archive.store import SimArchive
+from tests.simulation.world.backups.secrets import Secrets
 from tests.simulation.world.coordinators import CoordinatorMachine
 from tests.simulation.world.decisions import Decisions
 from tests.simulation.world.loop import CURRENT, SimLoop
 from tests.simulation.world.network import Network
 from tests.simulation.world.nodes import BrokerMachine, Machine, MetadataMachine, Settings
+from tests.simulation.world.plan import BackupPlan
 from tests.simulation.world.process import Process
 from tests.simulation.world.quorum import Quorum, QuorumFaults
 
@@ -42,6 +45,8 @@ class World:
         transactions: TransactionConfig | None = None,
         sealing: bool = False,
         tiering: bool = False,
+        backup: BackupPlan | None = None,
+        restores: bool = False,
     ) -> None:
         self.seed = seed
         # True if brokers and coordinators have a Kafka port.
@@ -61,8 +66,17 @@ class World:
         )
         self.decisions = Decisions()
         self.settings = Settings(
-            self.voters, topic_configs or {}, lag_ms, transactions, sealing=sealing, tiering=tiering
+            self.voters,
+            topic_configs or {},
+            lag_ms,
+            transactions,
+            sealing=sealing,
+            tiering=tiering,
+            backup=backup,
         )
+        if restores:
+            self.settings.restore(brokers)
+        self.secrets = Secrets()
         self.archive = SimArchive(self)
         self.brokers = [
             BrokerMachine(self, number, f"b{number}") for number in range(1, brokers + 1)
@@ -122,6 +136,21 @@ class World:
     def run_for(self, seconds: float) -> None:
         """Advance the simulation by ``seconds``."""
         self.loop.run_until(self.loop.now + seconds)
+
+    def errors(self) -> Iterator[tuple[str, str]]:
+        """Yield the name and the description of each exception that no fault explains."""
+        for message, error, process in self.loop.failures:
+            yield "unhandled-error", f"{process}: {message}: {error!r}"
+        for event, error, process in self.logged:
+            if error is not None and not isinstance(error, OSError | StorageError):
+                yield "logged-error", f"{process}: {event}: {error!r}"
+        for process in self.processes:
+            for task in process.tasks if process.alive else ():
+                # The exception was never retrieved. asyncio would log it when it finalises the
+                # task.
+                if task.done() and not task.cancelled() and task._log_traceback:
+                    name = getattr(task.get_coro(), "__qualname__", "a task")
+                    yield "task-died", f"{process.name}: {name}: {task.exception()!r}"
 
     def close(self) -> None:
         """Tear down all processes and the loop."""

@@ -6,8 +6,8 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``archive``, or one scene from ``scenes.py``, ``transactions/scenes.py``, ``sealing/plans.py`` or
-  ``archive/plans.py`` in ``tests/simulation/world``.
+  ``archive``, ``backups``, or one scene from a ``scenes.py`` or ``plans.py`` below
+  ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 
 from tests.simulation.world.archive.plans import ARCHIVE_SCENES, with_archive
+from tests.simulation.world.backups.plans import BACKUP_SCENES, with_backups
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.kafka.plans import with_kafka
@@ -36,8 +37,8 @@ from tools.figures import integer, print_result
 
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
-_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing", "archive")
-_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES
+_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing", "archive", "backups")
+_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES | BACKUP_SCENES
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
@@ -48,6 +49,8 @@ _WITH_KAFKA = (7, 13, 15, 16, 19)
 _WITH_SEALING, _WITH_SEALING_SCENE = (13, 21, 25, 31, 34, 36), 26
 # Leader moves, leader moves with Kafka, power cuts with Kafka, and random faults.
 _WITH_ARCHIVE, _WITH_ARCHIVE_SCENE = (23, 33, 35, 32), 24
+# Compaction with Kafka, an archive with random faults, sealed transactions, and leader moves.
+_WITH_BACKUPS, _WITH_BACKUP_SCENE = (27, 32, 34, 9), 38
 
 
 @dataclass
@@ -107,6 +110,9 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
         unsealed = _draw_unsealed if faults else partial(draw_plan, faults=False)
         extend = with_sealing if kind == "sealing" else with_archive
         return lambda seed: extend(unsealed(seed))
+    if kind == "backups":
+        usual = _draw_with_any_storage if faults else partial(draw_plan, faults=False)
+        return lambda seed: with_backups(usual(seed))
     if kind:
         scene = partial(draw_scene, kind, scenes=_ALL_SCENES)
         return scene if faults else lambda seed: scene(seed).with_faults(())
@@ -120,7 +126,8 @@ def _draw(seed: int) -> Plan:
 
     Many schedules repeatedly move leaders or cut the power, because few other schedules reach the
     resulting log and disk states. In every ten schedules, one has groups, one is a scene, and one
-    has transactions. Of the others, some compact, seal or archive logs, or use Kafka clients.
+    has transactions. Of the others, some compact, seal or archive logs, take backups, or use Kafka
+    clients.
     """
     if seed % 40 == _WITH_SEALING_SCENE:
         name = list(SEALING_SCENES)[seed // 40 % len(SEALING_SCENES)]
@@ -128,10 +135,20 @@ def _draw(seed: int) -> Plan:
     if seed % 40 == _WITH_ARCHIVE_SCENE:
         name = list(ARCHIVE_SCENES)[seed // 40 % len(ARCHIVE_SCENES)]
         return draw_scene(name, seed, ARCHIVE_SCENES)
+    if seed % 40 == _WITH_BACKUP_SCENE:
+        name = list(BACKUP_SCENES)[seed // 40 % len(BACKUP_SCENES)]
+        return draw_scene(name, seed, BACKUP_SCENES)
     plan = _draw_unsealed(seed)
     if seed % 40 in _WITH_ARCHIVE:
-        return with_archive(plan)
-    return with_sealing(plan) if seed % 40 in _WITH_SEALING else plan
+        plan = with_archive(plan)
+    elif seed % 40 in _WITH_SEALING:
+        plan = with_sealing(plan)
+    return with_backups(plan) if seed % 40 in _WITH_BACKUPS else plan
+
+
+def _draw_with_any_storage(seed: int) -> Plan:
+    plan = _draw_unsealed(seed)
+    return (plan, with_sealing(plan), with_archive(plan))[seed % 3]
 
 
 def _draw_unsealed(seed: int) -> Plan:

@@ -1,12 +1,14 @@
 """Checks every commit, upload and deletion in the archive (invariants 45 to 49)."""
 
 from collections.abc import Iterator, Mapping, Set
+from functools import partial
 from typing import Any
 
 from millstream_metadata.image import Image
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
 from tests.checker.archives import Manifest, garbage, published_head
 from tests.simulation.world.archive.store import ARCHIVE_CONFIG
+from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.checks import Invariants
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.world import World
@@ -81,11 +83,16 @@ class ArchiveChecks:
             if segment["parquet"]["name"] not in self._compared:
                 self._compared.add(segment["parquet"]["name"])
                 self._count_segment(key, segment)
-                for entry in manifest.entries(segment):
+                for entry in manifest.entries(segment, partial(self._may_be_erased, key)):
                     is_kept = key not in invariants.excused
                     yield from invariants.sealed_logs.differences(key, entry, is_kept)
         if head["pages"]:
             self._world.count("manifests_with_pages")
+
+    def _may_be_erased(self, key: LogKey, offset: int) -> bool:
+        if key in self._invariants.excused:
+            return bool(self._world.secrets.topics)
+        return self._invariants.sealed_logs.may_be_erased(key, offset)
 
     def _count_segment(self, key: LogKey, segment: Any) -> None:
         earlier = self._committed[key].segments if key in self._committed else ()
@@ -102,7 +109,7 @@ class ArchiveChecks:
     # Objects
 
     def _bucket_changes(self, operation: str, key: str) -> None:
-        if stem := Stem.parse(key):
+        if ".backup" not in key and (stem := Stem.parse(key)):
             self._note_needed()
             if operation == "put":
                 self._check_put(key, stem)
@@ -126,7 +133,9 @@ class ArchiveChecks:
     def _check_deletion(self, key: str) -> None:
         if key in self._needed_s:
             self._world.count("superseded_objects_deleted")
-            if (unused_s := self._world.loop.now - self._needed_s[key]) < _GRACE_S:
+            unused_s = self._world.loop.now - self._needed_s[key]
+            is_erasing = self._world.decisions.newest.backups.pending_erasures()
+            if unused_s < _GRACE_S and not (unused_s and is_erasing):
                 name = "deleted-within-grace" if unused_s else "needed-object-deleted"
                 self._note(name, f"{key} has been unused for {unused_s:.3f} s")
         elif "/topics/" not in key:
@@ -163,6 +172,7 @@ class ArchiveChecks:
             place = head["topic"], head["partition"]
             if place in read and key not in self._invariants.excused:
                 start = self._invariants.start_offsets.get(place, 0)
-                different = read[place] ^ set(manifest.row_offsets())
+                rows = (row for segment in manifest.segments for row in manifest.rows(segment))
+                different = read[place] ^ {row.offset for row in rows if not is_secret(row.value)}
                 if offsets := sorted(offset for offset in different if offset >= start):
                     yield "sql-differs", f"{place} at the offsets {offsets[:20]}"

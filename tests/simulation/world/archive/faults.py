@@ -99,12 +99,14 @@ class ArchiveFaults:
         def begin(host: str) -> None:
             self._world.loop.call_in(0, action, host, context=contextvars.Context())
 
-        stage = _STAGES[fault.second % len(_STAGES)]
+        stage = fault.stage or _STAGES[fault.second % len(_STAGES)]
         self._archive.before_put.append((stage, begin))
         return f"the next leader that writes {stage} {what}"
 
     def tiered_topic_churn(self, fault: Fault) -> str:
         """A topic is deleted after its first uploads."""
+        if self._world.secrets.topics:
+            self._world.secrets.topics.add("brief")
         self._operator.use_briefly(replace(self._topics[0], name="brief"), fault.lasts_s)
         return f"a tiered topic is created, and deleted after {fault.lasts_s:.2f} s"
 

@@ -10,8 +10,8 @@ from tests.simulation.world.sealing.plans import SEALING_SCENES, sealed, with_se
 
 _WRITER = WriterPlan(0, "all", idempotent=True, pause_s=0.1, bytes_max=300)
 _KAFKA_WRITER = replace(_WRITER, kafka=True)
-_STORE_FAULTS = ("archive_fails", "archive_loses_responses", "archive_slow", "archive_down")
-_UPLOADER_FAULTS = ("depose_uploader", "pause_uploader", "kill_uploader", "move_uploader")
+STORE_FAULTS = ("archive_fails", "archive_loses_responses", "archive_slow", "archive_down")
+UPLOADER_FAULTS = ("depose_uploader", "pause_uploader", "kill_uploader", "move_uploader")
 # The first evicts every archived segment at once. The others leave time for merges.
 _LOCAL_RETENTION_MS = (1, 1_500, 4_000)
 
@@ -22,7 +22,7 @@ def with_archive(plan: Plan) -> Plan:
     faults = [
         Fault(
             random.uniform(2, plan.lasts_s),
-            random.choice(_STORE_FAULTS + _UPLOADER_FAULTS),
+            random.choice(STORE_FAULTS + UPLOADER_FAULTS),
             random.randrange(60),
             random.randrange(60),
             random.random(),
@@ -30,10 +30,11 @@ def with_archive(plan: Plan) -> Plan:
         )
         for _ in range(4 if plan.faults else 0)
     ]
-    return _tiered(with_sealing(plan), random.choice(_LOCAL_RETENTION_MS), *faults)
+    return tiered(with_sealing(plan), random.choice(_LOCAL_RETENTION_MS), *faults)
 
 
-def _tiered(plan: Plan, local_retention_ms: int, *faults: Fault) -> Plan:
+def tiered(plan: Plan, local_retention_ms: int, *faults: Fault) -> Plan:
+    """The same schedule with tiered topics and further faults."""
     configs = {"remote.storage.enable": "true", "local.retention.ms": str(local_retention_ms)}
     plan = sealed(plan)
     topics = tuple(topic.with_configs(configs) for topic in plan.topics)
@@ -45,9 +46,9 @@ def _unreliable_archive(random: Random) -> Plan:
     """The archive has each of its faults in turn, while consumers read it from the beginning."""
     faults = [
         Fault(3.0 + 3 * turn, kind, amount=random.uniform(0.2, 0.6), lasts_s=3.0)
-        for turn, kind in enumerate(_STORE_FAULTS)
+        for turn, kind in enumerate(STORE_FAULTS)
     ]
-    return _tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
+    return tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
 
 
 def _deposed_uploaders(random: Random) -> Plan:
@@ -56,7 +57,7 @@ def _deposed_uploaders(random: Random) -> Plan:
         Fault(2.5, "depose_uploader", lasts_s=7.0),
         Fault(10.0, "pause_uploader", second=random.randrange(3), lasts_s=6.0),
     ]
-    return _tiered(scene_plan(faults, _WRITER), 4_000)
+    return tiered(scene_plan(faults, _WRITER), 4_000)
 
 
 def _interrupted_commits(random: Random) -> Plan:
@@ -66,7 +67,7 @@ def _interrupted_commits(random: Random) -> Plan:
         for turn, kind in enumerate(("move_uploader", "kill_uploader") * 3)
     ]
     plan = scene_plan(faults, _WRITER, voters=3, voter_lag_s=0.3, lose_outcome=0.05)
-    return _tiered(plan, random.choice(_LOCAL_RETENTION_MS))
+    return tiered(plan, random.choice(_LOCAL_RETENTION_MS))
 
 
 def _disk_replaced(random: Random) -> Plan:
@@ -75,13 +76,13 @@ def _disk_replaced(random: Random) -> Plan:
         Fault(5 + random.random(), "wipe", 1, lasts_s=0.5),
         Fault(10.0, "move_leader", lasts_s=2),
     ]
-    return _tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
+    return tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
 
 
 def _archived_transactions(random: Random) -> Plan:
     """Transactions span both tiers, and followers restart their logs in the middle of them."""
     failing = Fault(6.0, "archive_fails", amount=0.3, lasts_s=5.0)
-    return _tiered(SEALING_SCENES["sealed-transactions"](random), 1, failing)
+    return tiered(SEALING_SCENES["sealed-transactions"](random), 1, failing)
 
 
 def _archived_records_deleted(random: Random) -> Plan:
@@ -91,14 +92,14 @@ def _archived_records_deleted(random: Random) -> Plan:
         Fault(4.5, "archive_fails", amount=0.2, lasts_s=3.0),
         Fault(7.0, "move_leader"),
     )
-    return _tiered(SEALING_SCENES["sealed-records-deleted"](random), 1, *faults)
+    return tiered(SEALING_SCENES["sealed-records-deleted"](random), 1, *faults)
 
 
 def _power_while_evicting(random: Random) -> Plan:
     """The only replica loses power while it seals, uploads and evicts segments."""
     plan = SEALING_SCENES["power-while-sealing"](random)
     faults = (replace(fault, second=random.randrange(10, 45)) for fault in plan.faults)
-    return _tiered(plan.with_faults(tuple(faults)), 1)
+    return tiered(plan.with_faults(tuple(faults)), 1)
 
 
 def _retention_across_tiers(random: Random) -> Plan:
@@ -110,7 +111,7 @@ def _retention_across_tiers(random: Random) -> Plan:
     ]
     plan = scene_plan(faults, _WRITER)
     topic = plan.topics[0].with_configs({"retention.bytes": random.choice(("8000", "25000"))})
-    return _tiered(replace(plan, topics=(topic,)), 1)
+    return tiered(replace(plan, topics=(topic,)), 1)
 
 
 def _tiering_switched_off(random: Random) -> Plan:
@@ -123,7 +124,7 @@ def _tiering_switched_off(random: Random) -> Plan:
         Fault(at + random.uniform(-0.2, 1), "kill", random.randrange(3), lasts_s=2.0),
         Fault(at + 5, "move_leader", lasts_s=2.0),
     ]
-    return _tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS[:2]))
+    return tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS[:2]))
 
 
 def _archive_ahead_of_leader(random: Random) -> Plan:
@@ -134,7 +135,7 @@ def _archive_ahead_of_leader(random: Random) -> Plan:
         *[Fault(at + 4.5, "kill", 0, lasts_s=7.0)] * 2,
         Fault(at + 10, "elect_unclean", lasts_s=random.uniform(3, 8)),
     ]
-    return _tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS))
+    return tiered(scene_plan(faults, _WRITER), random.choice(_LOCAL_RETENTION_MS))
 
 
 ARCHIVE_SCENES: dict[str, Callable[[Random], Plan]] = {

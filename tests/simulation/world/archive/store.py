@@ -18,6 +18,7 @@ ARCHIVE_CONFIG = ArchiveConfig(
     cache_bytes=128 * 1024,
     upload_ms=800,
     delete_delay_ms=1_000,
+    backup_interval_ms=0,
     read_stall_ms=2_000,
     check_interval_ms=500,
     head_segments=2,

@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 from tests.checker.stored_logs import Entry, entries_of, segments_in_use
+from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
@@ -18,7 +19,8 @@ def _sealed_end(log: Any) -> int:
 class SealedLogs:
     """Remembers every record that any replica has had."""
 
-    def __init__(self) -> None:
+    def __init__(self, world: World) -> None:
+        self._world = world
         # By log, offset and leader epoch.
         self._matching: dict[tuple[LogKey, int, int], Entry] = {}
         # By log and offset: the entries that were below a high watermark.
@@ -38,6 +40,20 @@ class SealedLogs:
             if leader is not None and leader.state.leading and before < _sealed_end(leader.log):
                 world.count("sealed_catch_ups")
 
+    def may_be_erased(self, key: LogKey, offset: int) -> bool:
+        """Return True if an erasure has begun, and the offset had a secret or was never seen."""
+        known = self._committed.get((key, offset))
+        has_begun = bool(self._world.decisions.newest.backups.erasures)
+        return has_begun and (known is None or is_secret(known.value))
+
+    def _are_erased(self, log: Any, start: int, end: int) -> bool:
+        if start >= end or not self._world.decisions.newest.backups.erasures:
+            return start == end
+        known = (
+            self._matching.get((log.key, at, log.epochs.epoch_of(at))) for at in range(start, end)
+        )
+        return all(is_secret(entry.value) for entry in known if entry)
+
     def violations(
         self, machine: BrokerMachine, replica: Any, highest_watermark: int, *, is_excused: bool
     ) -> Iterator[tuple[str, str]]:
@@ -52,18 +68,19 @@ class SealedLogs:
                 for entry in self._entries(machine, log.path, name, names):
                     if entry.offset < log.local_start_offset:
                         continue
-                    if entry.offset != expected:
+                    if not self._are_erased(log, expected, entry.offset):
                         yield "offsets-not-dense", f"{name} has {entry.offset}, not {expected}"
                     if name.endswith(".outline") and entry.offset >= highest_watermark:
                         yield "uncommitted-sealed", f"{name} passes {highest_watermark}"
                     is_committed = entry.offset < replica.state.high_watermark and not is_excused
                     yield from self.differences(log.key, entry, is_committed)
-                    expected += 1
-                    if expected == log.written_end_offset:  # A torn write may follow.
+                    expected = entry.offset + 1
+                    if expected >= log.written_end_offset:  # A torn write may follow.
                         return
         except ValueError as error:
             yield "corrupt-batch", str(error)
-        yield "offsets-not-dense", f"the files end at {expected}, not {log.written_end_offset}"
+        if not self._are_erased(log, expected, log.written_end_offset):
+            yield "offsets-not-dense", f"the files end at {expected}, not {log.written_end_offset}"
 
     def _entries(
         self, machine: BrokerMachine, folder: str, name: str, names: list[str]

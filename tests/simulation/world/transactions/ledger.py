@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple
 
+from tests.simulation.world.backups.secrets import is_secret
 from tests.simulation.world.group_history import Place
 
 
@@ -115,6 +116,8 @@ class Ledger:
 
     def read(self, reader: str, place: Place, offset: int, value: bytes) -> None:
         """A read_committed consumer has received a record, with or without a transaction."""
+        if is_secret(value):
+            return
         self.visible[place].add(offset)
         write = self.writes.get(value.decode().rstrip("-"))
         if write is not None:

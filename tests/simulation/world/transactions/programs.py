@@ -6,6 +6,7 @@ from itertools import count
 from random import Random
 from typing import Protocol
 
+from tests.simulation.world.backups.secrets import SECRET_KEY
 from tests.simulation.world.group_history import Place
 from tests.simulation.world.plan import Plan, ProgramPlan
 from tests.simulation.world.process import Process
@@ -54,6 +55,10 @@ class Stage:
             key = b"key%d" % random.randrange(_SHARED_KEYS) if shares_key else None
             write = self.ledger.write(transaction, place, key)
             found.append((write, (write.name + "-" * random.randrange(plan.bytes_max)).encode()))
+        if secret := self.world.secrets.draw(place[0], random):
+            leak = Write(transaction, place, secret.decode(), SECRET_KEY)
+            self.world.secrets.note(place[0], secret, lambda: leak.acknowledged_at is not None)
+            found.append((leak, secret))
         return found
 
 

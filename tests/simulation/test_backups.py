@@ -1,0 +1,32 @@
+"""The simulated cluster takes backups and erases records under faults, and is then restored."""
+
+import pytest
+
+from tests.simulation.world.backups.plans import BACKUP_SCENES
+from tests.simulation.world.scenes import draw_scene
+from tests.simulation.world.schedule import play
+from tests.simulation.world.shrink import tell
+
+# The counters that prove that a scene has reached its situation.
+REACHED = {
+    "transactions-at-cuts": set(),
+    "deletions-after-backups": {"points_with_trims", "points_sharing_archive"},
+    "erasure-of-deleted-records": {"erasures", "points_with_deleted_topics"},
+}
+
+
+@pytest.mark.parametrize("name", REACHED)
+def test_backups_keep_the_invariants(name: str) -> None:
+    plan = draw_scene(name, 1, BACKUP_SCENES)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert REACHED[name] | {"points", "restores"} <= report.counts.keys()
+
+
+def test_interrupted_erasures_complete_and_are_deterministic() -> None:
+    plan = draw_scene("interrupted-erasures", 1, BACKUP_SCENES)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert report.faults["crash_point"] > 0
+    assert report.counts["erasures"] >= 2
+    assert play(plan).trace == report.trace

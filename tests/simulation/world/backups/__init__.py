@@ -1,0 +1,1 @@
+"""Backups, restores and erasures in the simulated cluster: their schedules and checks."""

@@ -1,0 +1,44 @@
+"""A broker's search workers. They run the scans of erasures on the simulated disk."""
+
+import asyncio
+import os
+from contextlib import closing
+
+from millstream.record import CorruptBatchError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.scanning.batch_source import BatchSource
+from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.scanning.source import UnreadableError
+from millstream_server.logs.queries.workers import Workers
+from millstream_server.runtime.system.interfaces import Files
+
+# The log can change during this time.
+_QUEUED_S = 0.01
+
+
+class SimSearchWorkers(Workers):
+    """Starts no process."""
+
+    def __init__(self, files: Files) -> None:
+        super().__init__(1)
+        self._files = files
+
+    async def run(self, task: pb.ScanTask) -> pb.ScanResult:
+        """See ``Workers``."""
+        await asyncio.sleep(_QUEUED_S)
+        try:
+            return self._scan(task)
+        except (OSError, CorruptBatchError, UnreadableError) as error:
+            return pb.ScanResult(unreadable=str(error))
+
+    def _scan(self, task: pb.ScanTask) -> pb.ScanResult:
+        if not task.HasField("segment"):  # Most schedules need not import pyarrow.
+            from millstream_server.logs.queries.scanning.sealed.scanner import SealedScanner
+
+            return SealedScanner(self._files).scan(task, lambda: False)
+        segment = task.segment
+        if not (data := segment.frames):
+            with closing(self._files.open(os.fsdecode(segment.path), read_only=True)) as file:
+                data = file.read(segment.position, segment.size_bytes)
+        source = BatchSource(data, log_append_time=segment.log_append_time, aborted=())
+        return pb.ScanResult(response=scan(source, task.request, lambda: False))
