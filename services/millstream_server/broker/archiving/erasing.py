@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.changes import Change
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, encode
 from millstream_server.archive.manifests.names import BACKUP, INDEX, OUTLINE, PARQUET, Stem
@@ -69,6 +70,8 @@ class Erasing:
         used = await pinned_names(manifest, await manifest.check())
         async for segment in manifest.segments(await manifest.head()):
             used.update(segment.names)
+        if context.pins.has_older_copy(folder, manifest.pointer):
+            raise ServiceError(Reason.UNAVAILABLE, "a backup still reads the replaced segments")
         used.update(await context.pins.of(folder))
         if keys := [folder.key(name) for name in names if _has_records(name) and name not in used]:
             await context.presences.check_erasure()

@@ -42,6 +42,12 @@ class Pins:
         finally:
             self._copying.remove((folder, pointer))
 
+    def has_older_copy(self, folder: PartitionFolder, current: ArchivePointer | None) -> bool:
+        """Return True if a copy in progress pins a manifest that has been replaced since."""
+        return any(
+            copied == folder and pointer not in (None, current) for copied, pointer in self._copying
+        )
+
     def add_draft(self, folder: PartitionFolder, manifest: ObjectRef) -> None:
         """Pin a manifest until a point with its sequence number has been committed."""
         if self._is_draft(manifest) and manifest not in self._drafts.get(folder, ()):
