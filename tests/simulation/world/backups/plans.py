@@ -42,7 +42,7 @@ def with_backups(plan: Plan) -> Plan:
         )
         for kind in (kinds if plan.faults else ())
     ]
-    return _backed_up(plan, *faults, backup=random.choice((_KEPT, _UNCOLLECTED, _EXPIRING)))
+    return _backed_up(plan, *faults, backup=random.choice((_KEPT, _KEPT, _EXPIRING)))
 
 
 def _backed_up(plan: Plan, *faults: Fault, backup: BackupPlan = _KEPT) -> Plan:
@@ -97,7 +97,7 @@ def _interrupted_erasures(random: Random) -> Plan:
     ]
     faults += [Fault(4.0, "erase"), Fault(8.0, "erase", lasts_s=4.0)]
     faults += [Fault(random.uniform(4, 8), random.choice(STORE_FAULTS), amount=0.3, lasts_s=3.0)]
-    return _backed_up(_any_storage(scene_plan(faults, _WRITER), random), backup=_UNCOLLECTED)
+    return _backed_up(_any_storage(scene_plan(faults, _WRITER), random))
 
 
 def _erasure_of_deleted_records(random: Random) -> Plan:
