@@ -74,9 +74,6 @@ class Copying:
     async def _copy(
         self, cut_id: bytes, folder: PartitionFolder, task: CopyTask, plan: CopyPlan
     ) -> PartitionBackup:
-        if (commit := self._cluster.image.backups.commit) and commit.sequence >= plan.sequence:
-            # The previous manifest may be garbage by now, and its objects would appear lost.
-            raise ServiceError(Reason.VERSION_CONFLICT, "another broker has taken this backup")
         plan = task.plan(plan)
         if task.leader_id is None:
             return await self._copier.copy(folder, task.previous, None, plan)
