@@ -1,6 +1,8 @@
 """Runs the copier on this broker, with the archive as its destination."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import partial
 
 from msgspec import json
@@ -69,7 +71,31 @@ class Copying:
                 except Exception as error:  # noqa: BLE001 - one partition must not stop the others
                     return json.encode(reason_of(error))
 
-        return pb.CopyPartitionsResponse(results=await asyncio.gather(*map(run, request.tasks)))
+        async with self._until_committed(request.sequence):
+            results = await asyncio.gather(*map(run, request.tasks))
+        return pb.CopyPartitionsResponse(results=results)
+
+    @asynccontextmanager
+    async def _until_committed(self, sequence: int) -> AsyncIterator[None]:
+        """Stop the work for a point once another driver has committed that point. The work could
+        otherwise upload records that have been erased meanwhile."""
+        deadline = asyncio.timeout(None)
+
+        def check(_: object = None) -> None:
+            commit = self._cluster.image.backups.commit
+            if commit and commit.sequence >= sequence and deadline.when() is None:
+                deadline.reschedule(asyncio.get_running_loop().time())
+
+        try:
+            async with deadline:
+                check()
+                unsubscribe = self._cluster.subscribe(check)
+                try:
+                    yield
+                finally:
+                    unsubscribe()
+        except TimeoutError:
+            raise ServiceError(Reason.UNAVAILABLE, "another broker has taken the backup") from None
 
     async def _copy(
         self, cut_id: bytes, folder: PartitionFolder, task: CopyTask, plan: CopyPlan
