@@ -27,6 +27,14 @@ _log = structlog.get_logger()
 _SUPERSEDED_MAX = 128
 
 
+def history_of(replica: Replica) -> LogHistory:
+    """Return the offsets and epochs of a log. The writer thread raises the start offset before the
+    other values follow, so that offset is read last."""
+    log = replica.log
+    epochs, local_start_offset = log.epochs, log.local_start_offset
+    return LogHistory(log.start_offset, local_start_offset, log.end_offset, epochs)
+
+
 class LedManifest:
     """One task at a time uses it. Its methods raise StoreError, ServiceError and ConflictError."""
 
@@ -95,11 +103,8 @@ class LedManifest:
 
     @property
     def history(self) -> LogHistory:
-        """The leader's log. The writer thread raises the start offset before the other values
-        follow, so that offset is read last."""
-        log = self.replica.log
-        epochs, local_start_offset = log.epochs, log.local_start_offset
-        return LogHistory(log.start_offset, local_start_offset, log.end_offset, epochs)
+        """The leader's log."""
+        return history_of(self.replica)
 
     @property
     def is_tiered(self) -> bool:

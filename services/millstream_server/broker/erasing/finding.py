@@ -16,6 +16,8 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.manifest import Gap
+from millstream_server.broker.archiving.led_manifest import history_of
+from millstream_server.broker.archiving.rules.conflicts import contradiction
 from millstream_server.broker.erasing.places import backup_listing, set_aside_listings
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.replicas.archived.listing import Listing
@@ -141,6 +143,7 @@ class MatchFinder:
         committed = partial(_unless_deleted, replica, self._search.search)
         batches = partial(_unless_deleted, replica, partial(self._scan_batches, replica))
         with scans.reporting():
+            self._check_archive(replica)
             work = [
                 (committed, range(log.start_offset, stable_end)),
                 (batches, range(stable_end, end)),
@@ -163,6 +166,19 @@ class MatchFinder:
         replica.check_readable()
         if replica.state.leader_epoch != epoch:
             raise ServiceError(Reason.NOT_LEADER, "the leader changed during the scan")
+
+    def _check_archive(self, replica: Replica) -> None:
+        """Archived records that contradict the log cannot be scanned until they are set aside."""
+        context, key = self._replicas.context, replica.log.key
+        status = context.archiving.partitions.get(key)
+        reason = status.conflict if status else ""
+        if replica.settings.tiering and not reason:  # The status lags behind an election.
+            pointer = context.cluster.image.archive.pointer(*key)
+            reason = contradiction(history_of(replica), pointer)
+        if reason:
+            raise StorageError(
+                f"{reason}; run `millstream topic resume-archiving {replica.state.topic}` first"
+            )
 
     async def in_backup(
         self, key: LogKey, topic: str, wanted: Wanted, end_offset: int
