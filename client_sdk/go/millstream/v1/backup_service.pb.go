@@ -94,7 +94,9 @@ type BeginBackupRequest struct {
 	// Its URL, to which no node connects. Empty, or `archive.url`: respond when the continuous backup has all earlier records.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// True: only check the request.
-	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// The keys of the continuous backup's missing and corrupt objects, whose records must be copied again.
+	LostKeys      []string `protobuf:"bytes,3,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *BeginBackupRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *BeginBackupRequest) GetLostKeys() []string {
+	if x != nil {
+		return x.LostKeys
+	}
+	return nil
+}
+
 // Where the backup is stored.
 type BeginBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -154,7 +163,7 @@ type BeginBackupResponse struct {
 	IsContinuous bool `protobuf:"varint,3,opt,name=is_continuous,json=isContinuous,proto3" json:"is_continuous,omitempty"`
 	// The broker's `backup.retention.ms`.
 	RetentionMs int64 `protobuf:"varint,4,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
-	// For the continuous backup, the time of its cut, milliseconds since 1970 UTC.
+	// The time of the continuous backup's cut, or of the last complete backup to this URL, milliseconds since 1970 UTC.
 	CutMs int64 `protobuf:"varint,5,opt,name=cut_ms,json=cutMs,proto3" json:"cut_ms,omitempty"`
 	// For the continuous backup, the size of its objects.
 	SizeBytes uint64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
@@ -835,10 +844,11 @@ var File_millstream_v1_backup_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_backup_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"K\n" +
+	"\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"h\n" +
 	"\x12BeginBackupRequest\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"\xed\x01\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x1b\n" +
+	"\tlost_keys\x18\x03 \x03(\tR\blostKeys\"\xed\x01\n" +
 	"\x13BeginBackupResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\tR\x04root\x12#\n" +

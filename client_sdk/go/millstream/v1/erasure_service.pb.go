@@ -26,7 +26,7 @@ const (
 // The records to find.
 type PlanErasureRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topic names, glob patterns or `@logs`. They also select the deleted topics of the continuous backup.
+	// Topic names, glob patterns or `@logs`. They also select deleted topics.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The query, which must not be empty. It is neither logged nor stored.
 	Query string `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
@@ -174,9 +174,11 @@ type ErasurePlan struct {
 	// Number of records in the alert topics whose group values match the query. They are erased too.
 	AlertCount uint64 `protobuf:"varint,5,opt,name=alert_count,json=alertCount,proto3" json:"alert_count,omitempty"`
 	// Sentences to read before confirming.
-	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
+	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ErasurePlan) Reset() {
@@ -247,6 +249,13 @@ func (x *ErasurePlan) GetAlertCount() uint64 {
 func (x *ErasurePlan) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ErasurePlan) GetUnscannedTopics() []string {
+	if x != nil {
+		return x.UnscannedTopics
 	}
 	return nil
 }
@@ -506,7 +515,7 @@ type ErasureStatus struct {
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// When it was confirmed, milliseconds since 1970 UTC.
 	CreatedMs int64 `protobuf:"varint,2,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	// Names of its topics, except deleted ones.
+	// Names of its topics, except those deleted long ago.
 	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Number of records.
 	RecordCount uint64 `protobuf:"varint,4,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
@@ -522,10 +531,12 @@ type ErasureStatus struct {
 	BackupProblem string `protobuf:"bytes,9,opt,name=backup_problem,json=backupProblem,proto3" json:"backup_problem,omitempty"`
 	// URL of the backup that the cluster was restored from, if that backup is older than the erasure.
 	RestoredBackup string `protobuf:"bytes,10,opt,name=restored_backup,json=restoredBackup,proto3" json:"restored_backup,omitempty"`
-	// True once the erasure has been extended to the alert topics.
-	IncludesAlerts bool `protobuf:"varint,11,opt,name=includes_alerts,json=includesAlerts,proto3" json:"includes_alerts,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them.
+	MissedAlerts bool `protobuf:"varint,11,opt,name=missed_alerts,json=missedAlerts,proto3" json:"missed_alerts,omitempty"`
+	// True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here.
+	IsInherited   bool `protobuf:"varint,12,opt,name=is_inherited,json=isInherited,proto3" json:"is_inherited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErasureStatus) Reset() {
@@ -628,9 +639,16 @@ func (x *ErasureStatus) GetRestoredBackup() string {
 	return ""
 }
 
-func (x *ErasureStatus) GetIncludesAlerts() bool {
+func (x *ErasureStatus) GetMissedAlerts() bool {
 	if x != nil {
-		return x.IncludesAlerts
+		return x.MissedAlerts
+	}
+	return false
+}
+
+func (x *ErasureStatus) GetIsInherited() bool {
+	if x != nil {
+		return x.IsInherited
 	}
 	return false
 }
@@ -804,7 +822,9 @@ func (x *ReadErasuresResponse) GetRecords() *ErasedRecords {
 type ErasedRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records, by partition and leader epoch.
-	Runs          []*ErasedRuns `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	Runs []*ErasedRuns `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches.
+	Unscanned     []*UnscannedRange `protobuf:"bytes,2,rep,name=unscanned,proto3" json:"unscanned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -846,6 +866,95 @@ func (x *ErasedRecords) GetRuns() []*ErasedRuns {
 	return nil
 }
 
+func (x *ErasedRecords) GetUnscanned() []*UnscannedRange {
+	if x != nil {
+		return x.Unscanned
+	}
+	return nil
+}
+
+// Consecutive offsets that were neither in the log nor in the continuous backup.
+type UnscannedRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id of the topic.
+	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first offset.
+	StartOffset uint64 `protobuf:"varint,3,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// The offset after the last one.
+	EndOffset uint64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// Records of later leader epochs were written after the scan, and are kept.
+	LastEpoch     uint32 `protobuf:"varint,5,opt,name=last_epoch,json=lastEpoch,proto3" json:"last_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnscannedRange) Reset() {
+	*x = UnscannedRange{}
+	mi := &file_millstream_v1_erasure_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnscannedRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnscannedRange) ProtoMessage() {}
+
+func (x *UnscannedRange) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_erasure_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnscannedRange.ProtoReflect.Descriptor instead.
+func (*UnscannedRange) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_erasure_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *UnscannedRange) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *UnscannedRange) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *UnscannedRange) GetStartOffset() uint64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *UnscannedRange) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *UnscannedRange) GetLastEpoch() uint32 {
+	if x != nil {
+		return x.LastEpoch
+	}
+	return 0
+}
+
 // Erased records of one partition and leader epoch.
 type ErasedRuns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -863,7 +972,7 @@ type ErasedRuns struct {
 
 func (x *ErasedRuns) Reset() {
 	*x = ErasedRuns{}
-	mi := &file_millstream_v1_erasure_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_erasure_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +984,7 @@ func (x *ErasedRuns) String() string {
 func (*ErasedRuns) ProtoMessage() {}
 
 func (x *ErasedRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_erasure_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_erasure_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +997,7 @@ func (x *ErasedRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasedRuns.ProtoReflect.Descriptor instead.
 func (*ErasedRuns) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_erasure_service_proto_rawDescGZIP(), []int{13}
+	return file_millstream_v1_erasure_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ErasedRuns) GetTopicId() []byte {
@@ -934,7 +1043,7 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x13PlanErasureResponse\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12.\n" +
-	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xf6\x02\n" +
+	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xa1\x03\n" +
 	"\vErasurePlan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12Q\n" +
 	"\rrecord_counts\x18\x02 \x03(\v2,.millstream.v1.ErasurePlan.RecordCountsEntryR\frecordCounts\x122\n" +
@@ -942,7 +1051,8 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x11set_aside_folders\x18\x04 \x03(\v2\x1d.millstream.v1.SetAsideFolderR\x0fsetAsideFolders\x12\x1f\n" +
 	"\valert_count\x18\x05 \x01(\x04R\n" +
 	"alertCount\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x1a?\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12)\n" +
+	"\x10unscanned_topics\x18\a \x03(\tR\x0funscannedTopics\x1a?\n" +
 	"\x11RecordCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"=\n" +
@@ -958,7 +1068,7 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x14ListErasuresResponse\x128\n" +
 	"\berasures\x18\x01 \x03(\v2\x1c.millstream.v1.ErasureStatusR\berasures\x12\x1f\n" +
 	"\vhas_archive\x18\x02 \x01(\bR\n" +
-	"hasArchive\"\xc0\x03\n" +
+	"hasArchive\"\xdf\x03\n" +
 	"\rErasureStatus\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
@@ -972,8 +1082,9 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x10separate_backups\x18\b \x03(\tR\x0fseparateBackups\x12%\n" +
 	"\x0ebackup_problem\x18\t \x01(\tR\rbackupProblem\x12'\n" +
 	"\x0frestored_backup\x18\n" +
-	" \x01(\tR\x0erestoredBackup\x12'\n" +
-	"\x0fincludes_alerts\x18\v \x01(\bR\x0eincludesAlerts\"a\n" +
+	" \x01(\tR\x0erestoredBackup\x12#\n" +
+	"\rmissed_alerts\x18\v \x01(\bR\fmissedAlerts\x12!\n" +
+	"\fis_inherited\x18\f \x01(\bR\visInherited\"a\n" +
 	"\x10UnfinishedBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\tR\breplicas\x12\x18\n" +
@@ -982,9 +1093,18 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\fafter_number\x18\x01 \x01(\x04R\vafterNumber\"f\n" +
 	"\x14ReadErasuresResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x126\n" +
-	"\arecords\x18\x02 \x01(\v2\x1c.millstream.v1.ErasedRecordsR\arecords\">\n" +
+	"\arecords\x18\x02 \x01(\v2\x1c.millstream.v1.ErasedRecordsR\arecords\"{\n" +
 	"\rErasedRecords\x12-\n" +
-	"\x04runs\x18\x01 \x03(\v2\x19.millstream.v1.ErasedRunsR\x04runs\"\x82\x01\n" +
+	"\x04runs\x18\x01 \x03(\v2\x19.millstream.v1.ErasedRunsR\x04runs\x12;\n" +
+	"\tunscanned\x18\x02 \x03(\v2\x1d.millstream.v1.UnscannedRangeR\tunscanned\"\xaa\x01\n" +
+	"\x0eUnscannedRange\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12!\n" +
+	"\fstart_offset\x18\x03 \x01(\x04R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x04 \x01(\x04R\tendOffset\x12\x1d\n" +
+	"\n" +
+	"last_epoch\x18\x05 \x01(\rR\tlastEpoch\"\x82\x01\n" +
 	"\n" +
 	"ErasedRuns\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
@@ -1010,7 +1130,7 @@ func file_millstream_v1_erasure_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_erasure_service_proto_rawDescData
 }
 
-var file_millstream_v1_erasure_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_millstream_v1_erasure_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_millstream_v1_erasure_service_proto_goTypes = []any{
 	(*PlanErasureRequest)(nil),   // 0: millstream.v1.PlanErasureRequest
 	(*PlanErasureResponse)(nil),  // 1: millstream.v1.PlanErasureResponse
@@ -1025,32 +1145,34 @@ var file_millstream_v1_erasure_service_proto_goTypes = []any{
 	(*ReadErasuresRequest)(nil),  // 10: millstream.v1.ReadErasuresRequest
 	(*ReadErasuresResponse)(nil), // 11: millstream.v1.ReadErasuresResponse
 	(*ErasedRecords)(nil),        // 12: millstream.v1.ErasedRecords
-	(*ErasedRuns)(nil),           // 13: millstream.v1.ErasedRuns
-	nil,                          // 14: millstream.v1.ErasurePlan.RecordCountsEntry
-	(*SearchHit)(nil),            // 15: millstream.v1.SearchHit
+	(*UnscannedRange)(nil),       // 13: millstream.v1.UnscannedRange
+	(*ErasedRuns)(nil),           // 14: millstream.v1.ErasedRuns
+	nil,                          // 15: millstream.v1.ErasurePlan.RecordCountsEntry
+	(*SearchHit)(nil),            // 16: millstream.v1.SearchHit
 }
 var file_millstream_v1_erasure_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.PlanErasureResponse.plan:type_name -> millstream.v1.ErasurePlan
-	14, // 1: millstream.v1.ErasurePlan.record_counts:type_name -> millstream.v1.ErasurePlan.RecordCountsEntry
-	15, // 2: millstream.v1.ErasurePlan.samples:type_name -> millstream.v1.SearchHit
+	15, // 1: millstream.v1.ErasurePlan.record_counts:type_name -> millstream.v1.ErasurePlan.RecordCountsEntry
+	16, // 2: millstream.v1.ErasurePlan.samples:type_name -> millstream.v1.SearchHit
 	3,  // 3: millstream.v1.ErasurePlan.set_aside_folders:type_name -> millstream.v1.SetAsideFolder
 	8,  // 4: millstream.v1.ListErasuresResponse.erasures:type_name -> millstream.v1.ErasureStatus
 	9,  // 5: millstream.v1.ErasureStatus.unfinished_brokers:type_name -> millstream.v1.UnfinishedBroker
 	12, // 6: millstream.v1.ReadErasuresResponse.records:type_name -> millstream.v1.ErasedRecords
-	13, // 7: millstream.v1.ErasedRecords.runs:type_name -> millstream.v1.ErasedRuns
-	0,  // 8: millstream.v1.ErasureService.PlanErasure:input_type -> millstream.v1.PlanErasureRequest
-	4,  // 9: millstream.v1.ErasureService.Erase:input_type -> millstream.v1.EraseRequest
-	6,  // 10: millstream.v1.ErasureService.ListErasures:input_type -> millstream.v1.ListErasuresRequest
-	10, // 11: millstream.v1.ErasureService.ReadErasures:input_type -> millstream.v1.ReadErasuresRequest
-	1,  // 12: millstream.v1.ErasureService.PlanErasure:output_type -> millstream.v1.PlanErasureResponse
-	5,  // 13: millstream.v1.ErasureService.Erase:output_type -> millstream.v1.EraseResponse
-	7,  // 14: millstream.v1.ErasureService.ListErasures:output_type -> millstream.v1.ListErasuresResponse
-	11, // 15: millstream.v1.ErasureService.ReadErasures:output_type -> millstream.v1.ReadErasuresResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 7: millstream.v1.ErasedRecords.runs:type_name -> millstream.v1.ErasedRuns
+	13, // 8: millstream.v1.ErasedRecords.unscanned:type_name -> millstream.v1.UnscannedRange
+	0,  // 9: millstream.v1.ErasureService.PlanErasure:input_type -> millstream.v1.PlanErasureRequest
+	4,  // 10: millstream.v1.ErasureService.Erase:input_type -> millstream.v1.EraseRequest
+	6,  // 11: millstream.v1.ErasureService.ListErasures:input_type -> millstream.v1.ListErasuresRequest
+	10, // 12: millstream.v1.ErasureService.ReadErasures:input_type -> millstream.v1.ReadErasuresRequest
+	1,  // 13: millstream.v1.ErasureService.PlanErasure:output_type -> millstream.v1.PlanErasureResponse
+	5,  // 14: millstream.v1.ErasureService.Erase:output_type -> millstream.v1.EraseResponse
+	7,  // 15: millstream.v1.ErasureService.ListErasures:output_type -> millstream.v1.ListErasuresResponse
+	11, // 16: millstream.v1.ErasureService.ReadErasures:output_type -> millstream.v1.ReadErasuresResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_erasure_service_proto_init() }
@@ -1066,7 +1188,7 @@ func file_millstream_v1_erasure_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_erasure_service_proto_rawDesc), len(file_millstream_v1_erasure_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -223,7 +223,9 @@ type DescribeRestoresResponse struct {
 	// When that backup was taken, milliseconds since 1970 UTC.
 	OriginTimeMs int64 `protobuf:"varint,2,opt,name=origin_time_ms,json=originTimeMs,proto3" json:"origin_time_ms,omitempty"`
 	// Sorted by name. Topics that the caller may not describe have empty names and no problems.
-	Topics        []*RestoringTopic `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []*RestoringTopic `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// True if the cluster was created from a backup, and has taken a complete backup since.
+	HasOwnBackup  bool `protobuf:"varint,4,opt,name=has_own_backup,json=hasOwnBackup,proto3" json:"has_own_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *DescribeRestoresResponse) GetTopics() []*RestoringTopic {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *DescribeRestoresResponse) GetHasOwnBackup() bool {
+	if x != nil {
+		return x.HasOwnBackup
+	}
+	return false
 }
 
 // A topic that still depends on a backup.
@@ -397,12 +406,13 @@ const file_millstream_v1_restore_service_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x19\n" +
-	"\x17DescribeRestoresRequest\"\x96\x01\n" +
+	"\x17DescribeRestoresRequest\"\xbc\x01\n" +
 	"\x18DescribeRestoresResponse\x12\x1d\n" +
 	"\n" +
 	"origin_url\x18\x01 \x01(\tR\toriginUrl\x12$\n" +
 	"\x0eorigin_time_ms\x18\x02 \x01(\x03R\foriginTimeMs\x125\n" +
-	"\x06topics\x18\x03 \x03(\v2\x1d.millstream.v1.RestoringTopicR\x06topics\"\x8e\x02\n" +
+	"\x06topics\x18\x03 \x03(\v2\x1d.millstream.v1.RestoringTopicR\x06topics\x12$\n" +
+	"\x0ehas_own_backup\x18\x04 \x01(\bR\fhasOwnBackup\"\x8e\x02\n" +
 	"\x0eRestoringTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12'\n" +

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/erasure_service.proto.
  */
 export const file_millstream_v1_erasure_service: GenFile = /*@__PURE__*/
-  fileDesc("CiNtaWxsc3RyZWFtL3YxL2VyYXN1cmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJ7ChJQbGFuRXJhc3VyZVJlcXVlc3QSDgoGdG9waWNzGAEgAygJEg0KBXF1ZXJ5GAIgASgJEhUKCHNpbmNlX21zGAMgASgDSACIAQESFQoIdW50aWxfbXMYBCABKANIAYgBAUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zInIKE1BsYW5FcmFzdXJlUmVzcG9uc2USGAoQcGFydGl0aW9uc190b3RhbBgBIAEoDRIXCg9wYXJ0aXRpb25zX2RvbmUYAiABKA0SKAoEcGxhbhgDIAEoCzIaLm1pbGxzdHJlYW0udjEuRXJhc3VyZVBsYW4ipAIKC0VyYXN1cmVQbGFuEg8KB3BsYW5faWQYASABKAwSQwoNcmVjb3JkX2NvdW50cxgCIAMoCzIsLm1pbGxzdHJlYW0udjEuRXJhc3VyZVBsYW4uUmVjb3JkQ291bnRzRW50cnkSKQoHc2FtcGxlcxgDIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EjgKEXNldF9hc2lkZV9mb2xkZXJzGAQgAygLMh0ubWlsbHN0cmVhbS52MS5TZXRBc2lkZUZvbGRlchITCgthbGVydF9jb3VudBgFIAEoBBIQCgh3YXJuaW5ncxgGIAMoCRozChFSZWNvcmRDb3VudHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIi8KDlNldEFzaWRlRm9sZGVyEg8KB25vZGVfaWQYASABKA0SDAoEcGF0aBgCIAEoCSIvCgxFcmFzZVJlcXVlc3QSDwoHcGxhbl9pZBgBIAEoDBIOCgZ0b3BpY3MYAiADKAkiHwoNRXJhc2VSZXNwb25zZRIOCgZudW1iZXIYASABKAQiFQoTTGlzdEVyYXN1cmVzUmVxdWVzdCJbChRMaXN0RXJhc3VyZXNSZXNwb25zZRIuCghlcmFzdXJlcxgBIAMoCzIcLm1pbGxzdHJlYW0udjEuRXJhc3VyZVN0YXR1cxITCgtoYXNfYXJjaGl2ZRgCIAEoCCKpAgoNRXJhc3VyZVN0YXR1cxIOCgZudW1iZXIYASABKAQSEgoKY3JlYXRlZF9tcxgCIAEoAxIOCgZ0b3BpY3MYAyADKAkSFAoMcmVjb3JkX2NvdW50GAQgASgEEhMKC2lzX2NvbXBsZXRlGAUgASgIEjsKEnVuZmluaXNoZWRfYnJva2VycxgGIAMoCzIfLm1pbGxzdHJlYW0udjEuVW5maW5pc2hlZEJyb2tlchIYChB3YWl0c19mb3JfYmFja3VwGAcgASgIEhgKEHNlcGFyYXRlX2JhY2t1cHMYCCADKAkSFgoOYmFja3VwX3Byb2JsZW0YCSABKAkSFwoPcmVzdG9yZWRfYmFja3VwGAogASgJEhcKD2luY2x1ZGVzX2FsZXJ0cxgLIAEoCCJGChBVbmZpbmlzaGVkQnJva2VyEg8KB25vZGVfaWQYASABKA0SEAoIcmVwbGljYXMYAiADKAkSDwoHcHJvYmxlbRgDIAEoCSIrChNSZWFkRXJhc3VyZXNSZXF1ZXN0EhQKDGFmdGVyX251bWJlchgBIAEoBCJVChRSZWFkRXJhc3VyZXNSZXNwb25zZRIOCgZudW1iZXIYASABKAQSLQoHcmVjb3JkcxgCIAEoCzIcLm1pbGxzdHJlYW0udjEuRXJhc2VkUmVjb3JkcyI4Cg1FcmFzZWRSZWNvcmRzEicKBHJ1bnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkVyYXNlZFJ1bnMiWAoKRXJhc2VkUnVucxIQCgh0b3BpY19pZBgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SFAoMbGVhZGVyX2Vwb2NoGAMgASgNEg8KB2xlbmd0aHMYBCADKAQy9AIKDkVyYXN1cmVTZXJ2aWNlElsKC1BsYW5FcmFzdXJlEiEubWlsbHN0cmVhbS52MS5QbGFuRXJhc3VyZVJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLlBsYW5FcmFzdXJlUmVzcG9uc2UiA5ACATABEkcKBUVyYXNlEhsubWlsbHN0cmVhbS52MS5FcmFzZVJlcXVlc3QaHC5taWxsc3RyZWFtLnYxLkVyYXNlUmVzcG9uc2UiA5ACAhJcCgxMaXN0RXJhc3VyZXMSIi5taWxsc3RyZWFtLnYxLkxpc3RFcmFzdXJlc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkxpc3RFcmFzdXJlc1Jlc3BvbnNlIgOQAgESXgoMUmVhZEVyYXN1cmVzEiIubWlsbHN0cmVhbS52MS5SZWFkRXJhc3VyZXNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5SZWFkRXJhc3VyZXNSZXNwb25zZSIDkAIBMAFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_search_service]);
+  fileDesc("CiNtaWxsc3RyZWFtL3YxL2VyYXN1cmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJ7ChJQbGFuRXJhc3VyZVJlcXVlc3QSDgoGdG9waWNzGAEgAygJEg0KBXF1ZXJ5GAIgASgJEhUKCHNpbmNlX21zGAMgASgDSACIAQESFQoIdW50aWxfbXMYBCABKANIAYgBAUILCglfc2luY2VfbXNCCwoJX3VudGlsX21zInIKE1BsYW5FcmFzdXJlUmVzcG9uc2USGAoQcGFydGl0aW9uc190b3RhbBgBIAEoDRIXCg9wYXJ0aXRpb25zX2RvbmUYAiABKA0SKAoEcGxhbhgDIAEoCzIaLm1pbGxzdHJlYW0udjEuRXJhc3VyZVBsYW4ivgIKC0VyYXN1cmVQbGFuEg8KB3BsYW5faWQYASABKAwSQwoNcmVjb3JkX2NvdW50cxgCIAMoCzIsLm1pbGxzdHJlYW0udjEuRXJhc3VyZVBsYW4uUmVjb3JkQ291bnRzRW50cnkSKQoHc2FtcGxlcxgDIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EjgKEXNldF9hc2lkZV9mb2xkZXJzGAQgAygLMh0ubWlsbHN0cmVhbS52MS5TZXRBc2lkZUZvbGRlchITCgthbGVydF9jb3VudBgFIAEoBBIQCgh3YXJuaW5ncxgGIAMoCRIYChB1bnNjYW5uZWRfdG9waWNzGAcgAygJGjMKEVJlY29yZENvdW50c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEiLwoOU2V0QXNpZGVGb2xkZXISDwoHbm9kZV9pZBgBIAEoDRIMCgRwYXRoGAIgASgJIi8KDEVyYXNlUmVxdWVzdBIPCgdwbGFuX2lkGAEgASgMEg4KBnRvcGljcxgCIAMoCSIfCg1FcmFzZVJlc3BvbnNlEg4KBm51bWJlchgBIAEoBCIVChNMaXN0RXJhc3VyZXNSZXF1ZXN0IlsKFExpc3RFcmFzdXJlc1Jlc3BvbnNlEi4KCGVyYXN1cmVzGAEgAygLMhwubWlsbHN0cmVhbS52MS5FcmFzdXJlU3RhdHVzEhMKC2hhc19hcmNoaXZlGAIgASgIIr0CCg1FcmFzdXJlU3RhdHVzEg4KBm51bWJlchgBIAEoBBISCgpjcmVhdGVkX21zGAIgASgDEg4KBnRvcGljcxgDIAMoCRIUCgxyZWNvcmRfY291bnQYBCABKAQSEwoLaXNfY29tcGxldGUYBSABKAgSOwoSdW5maW5pc2hlZF9icm9rZXJzGAYgAygLMh8ubWlsbHN0cmVhbS52MS5VbmZpbmlzaGVkQnJva2VyEhgKEHdhaXRzX2Zvcl9iYWNrdXAYByABKAgSGAoQc2VwYXJhdGVfYmFja3VwcxgIIAMoCRIWCg5iYWNrdXBfcHJvYmxlbRgJIAEoCRIXCg9yZXN0b3JlZF9iYWNrdXAYCiABKAkSFQoNbWlzc2VkX2FsZXJ0cxgLIAEoCBIUCgxpc19pbmhlcml0ZWQYDCABKAgiRgoQVW5maW5pc2hlZEJyb2tlchIPCgdub2RlX2lkGAEgASgNEhAKCHJlcGxpY2FzGAIgAygJEg8KB3Byb2JsZW0YAyABKAkiKwoTUmVhZEVyYXN1cmVzUmVxdWVzdBIUCgxhZnRlcl9udW1iZXIYASABKAQiVQoUUmVhZEVyYXN1cmVzUmVzcG9uc2USDgoGbnVtYmVyGAEgASgEEi0KB3JlY29yZHMYAiABKAsyHC5taWxsc3RyZWFtLnYxLkVyYXNlZFJlY29yZHMiagoNRXJhc2VkUmVjb3JkcxInCgRydW5zGAEgAygLMhkubWlsbHN0cmVhbS52MS5FcmFzZWRSdW5zEjAKCXVuc2Nhbm5lZBgCIAMoCzIdLm1pbGxzdHJlYW0udjEuVW5zY2FubmVkUmFuZ2UicwoOVW5zY2FubmVkUmFuZ2USEAoIdG9waWNfaWQYASABKAwSEQoJcGFydGl0aW9uGAIgASgNEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhIKCmxhc3RfZXBvY2gYBSABKA0iWAoKRXJhc2VkUnVucxIQCgh0b3BpY19pZBgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SFAoMbGVhZGVyX2Vwb2NoGAMgASgNEg8KB2xlbmd0aHMYBCADKAQy9AIKDkVyYXN1cmVTZXJ2aWNlElsKC1BsYW5FcmFzdXJlEiEubWlsbHN0cmVhbS52MS5QbGFuRXJhc3VyZVJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLlBsYW5FcmFzdXJlUmVzcG9uc2UiA5ACATABEkcKBUVyYXNlEhsubWlsbHN0cmVhbS52MS5FcmFzZVJlcXVlc3QaHC5taWxsc3RyZWFtLnYxLkVyYXNlUmVzcG9uc2UiA5ACAhJcCgxMaXN0RXJhc3VyZXMSIi5taWxsc3RyZWFtLnYxLkxpc3RFcmFzdXJlc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkxpc3RFcmFzdXJlc1Jlc3BvbnNlIgOQAgESXgoMUmVhZEVyYXN1cmVzEiIubWlsbHN0cmVhbS52MS5SZWFkRXJhc3VyZXNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5SZWFkRXJhc3VyZXNSZXNwb25zZSIDkAIBMAFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_search_service]);
 
 /**
  * The records to find.
@@ -23,7 +23,7 @@ export const file_millstream_v1_erasure_service: GenFile = /*@__PURE__*/
  */
 export type PlanErasureRequest = Message<"millstream.v1.PlanErasureRequest"> & {
   /**
-   * Topic names, glob patterns or `@logs`. They also select the deleted topics of the continuous backup.
+   * Topic names, glob patterns or `@logs`. They also select deleted topics.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -140,6 +140,13 @@ export type ErasurePlan = Message<"millstream.v1.ErasurePlan"> & {
    * @generated from field: repeated string warnings = 6;
    */
   warnings: string[];
+
+  /**
+   * The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
+   *
+   * @generated from field: repeated string unscanned_topics = 7;
+   */
+  unscannedTopics: string[];
 };
 
 /**
@@ -290,7 +297,7 @@ export type ErasureStatus = Message<"millstream.v1.ErasureStatus"> & {
   createdMs: bigint;
 
   /**
-   * Names of its topics, except deleted ones.
+   * Names of its topics, except those deleted long ago.
    *
    * @generated from field: repeated string topics = 3;
    */
@@ -346,11 +353,18 @@ export type ErasureStatus = Message<"millstream.v1.ErasureStatus"> & {
   restoredBackup: string;
 
   /**
-   * True once the erasure has been extended to the alert topics.
+   * True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them.
    *
-   * @generated from field: bool includes_alerts = 11;
+   * @generated from field: bool missed_alerts = 11;
    */
-  includesAlerts: boolean;
+  missedAlerts: boolean;
+
+  /**
+   * True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here.
+   *
+   * @generated from field: bool is_inherited = 12;
+   */
+  isInherited: boolean;
 };
 
 /**
@@ -456,6 +470,13 @@ export type ErasedRecords = Message<"millstream.v1.ErasedRecords"> & {
    * @generated from field: repeated millstream.v1.ErasedRuns runs = 1;
    */
   runs: ErasedRuns[];
+
+  /**
+   * Deleted records that the scan could not see. Any copy of them is erased, whether or not it matches.
+   *
+   * @generated from field: repeated millstream.v1.UnscannedRange unscanned = 2;
+   */
+  unscanned: UnscannedRange[];
 };
 
 /**
@@ -464,6 +485,55 @@ export type ErasedRecords = Message<"millstream.v1.ErasedRecords"> & {
  */
 export const ErasedRecordsSchema: GenMessage<ErasedRecords> = /*@__PURE__*/
   messageDesc(file_millstream_v1_erasure_service, 12);
+
+/**
+ * Consecutive offsets that were neither in the log nor in the continuous backup.
+ *
+ * @generated from message millstream.v1.UnscannedRange
+ */
+export type UnscannedRange = Message<"millstream.v1.UnscannedRange"> & {
+  /**
+   * Id of the topic.
+   *
+   * @generated from field: bytes topic_id = 1;
+   */
+  topicId: Uint8Array;
+
+  /**
+   * Partition number.
+   *
+   * @generated from field: uint32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The first offset.
+   *
+   * @generated from field: uint64 start_offset = 3;
+   */
+  startOffset: bigint;
+
+  /**
+   * The offset after the last one.
+   *
+   * @generated from field: uint64 end_offset = 4;
+   */
+  endOffset: bigint;
+
+  /**
+   * Records of later leader epochs were written after the scan, and are kept.
+   *
+   * @generated from field: uint32 last_epoch = 5;
+   */
+  lastEpoch: number;
+};
+
+/**
+ * Describes the message millstream.v1.UnscannedRange.
+ * Use `create(UnscannedRangeSchema)` to create a new message.
+ */
+export const UnscannedRangeSchema: GenMessage<UnscannedRange> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_erasure_service, 13);
 
 /**
  * Erased records of one partition and leader epoch.
@@ -505,7 +575,7 @@ export type ErasedRuns = Message<"millstream.v1.ErasedRuns"> & {
  * Use `create(ErasedRunsSchema)` to create a new message.
  */
 export const ErasedRunsSchema: GenMessage<ErasedRuns> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_erasure_service, 13);
+  messageDesc(file_millstream_v1_erasure_service, 14);
 
 /**
  * Served by every broker.
