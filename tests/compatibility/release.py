@@ -1,6 +1,8 @@
 """Snapshots of the data and the public surface of each release, in ``released/<name>/``::
 
-    data.tgz        the data folder of an embedded node of the release, with any archive and backup
+    data.tgz        the data folder of an embedded node, written by the release
+    archive.tgz     its archive and continuous backup; older snapshots have any archive in data.tgz
+    backup.tgz      a separate backup
     stored.json.gz  the contents that must be readable from that folder
     surface.json    the names and options that programs and scripts could rely on
 
@@ -43,11 +45,12 @@ RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
 def unpack(name: str, folder: Path) -> None:
     """Extract the data folder of a release to ``folder/data``, and the others beside it."""
     folder.mkdir(parents=True)
-    with tarfile.open(RELEASED / name / "data.tgz") as packed:
-        if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
-            packed.extraction_filter = tarfile.data_filter
-        packed.extractall(folder)
-        (folder / packed.getnames()[0]).rename(folder / "data")
+    for path in (RELEASED / name).glob("*.tgz"):
+        with tarfile.open(path) as packed:
+            if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
+                packed.extraction_filter = tarfile.data_filter
+            packed.extractall(folder)
+            (folder / packed.getnames()[0]).rename(folder / path.stem)
 
 
 def stored_by(name: str) -> Stored:
@@ -118,8 +121,8 @@ def keep(name: str, working: Path) -> None:
     (working / "data" / "ballast").unlink()  # random bytes, which a node writes again
     folder = RELEASED / name
     folder.mkdir(parents=True)
-    with tarfile.open(folder / "data.tgz", "w:gz") as packed:
-        for part in ("data", "archive", "backup"):
+    for part in ("data", "archive", "backup"):
+        with tarfile.open(folder / f"{part}.tgz", "w:gz") as packed:
             packed.add(working / part, part)
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
     if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
