@@ -15,14 +15,14 @@ from tools.benchmarks.search.questions import TRACE_ID, ask, questions_about
 from tools.benchmarks.search.timing import seconds_of
 from tools.figures import progress
 
-_TOPIC = "logs"
+_TOPIC, _QUIET = "logs", "logs.quiet"
 _FIRST_SEARCH = f"restore, until a search of all lines has found {TRACE_ID}, s"
 _FIRST_SEARCH_S_MAX = 30
 
 
 def measure_restore(megabytes: int, repeat: int, servers: Servers, report: Report) -> None:
     """Add the cost of a backup, and the times of a restore. Raises WrongHitsError."""
-    proxy, runs = servers.proxy, defaultdict(list)
+    proxy, runs = servers.proxy, defaultdict[str, list[float]](list)
     with servers.node() as node:
         create_topic(node.address, _TOPIC, {"remote.storage.enable": "true"})
         progress(f"writing {megabytes:,} MB of lines")
@@ -34,6 +34,12 @@ def measure_restore(megabytes: int, repeat: int, servers: Servers, report: Repor
         proxy.requests.clear()
         millstream("backup", "-b", node.address)
         report.add("requests of a round without new records", sum(proxy.requests.values()))
+        create_topic(node.address, _QUIET, {"remote.storage.enable": "true"})
+        for _ in range(repeat):
+            in_own_process(load, node.address, _QUIET, 1000)
+            proxy.requests.clear()
+            millstream("backup", "-b", node.address)
+            runs["requests of a round with a changed partition"].append(proxy.requests.total())
     # Without a backup of its own, each restored node leaves the original's as the only choice.
     settings = {"restore.from": servers.bucket.settings["archive.url"], "backup.interval.ms": 0}
     for turn in range(repeat):
