@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE
 from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
-from millstream_server.broker.admin.restores import RESTORE_SERVICE
 from millstream_server.broker.backups.continuous.servicer import CONTINUOUS_BACKUP_SERVICE
 from millstream_server.broker.backups.cuts.servicer import BACKUP_SERVICE, CAPTURE_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
@@ -20,6 +19,7 @@ from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ER
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
+from millstream_server.broker.restoring.servicer import RESTORE_SERVICE
 from millstream_server.broker.servicer import (
     BROKER_SERVICE,
     PARTITION_SEARCH_SERVICE,

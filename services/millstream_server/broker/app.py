@@ -22,7 +22,6 @@ from millstream_server.alerts.serving.saved_searches import (
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
-from millstream_server.broker.admin.restores import RESTORE_SERVICE, RestoreServicer
 from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.backups.continuous.servicer import (
     CONTINUOUS_BACKUP_SERVICE,
@@ -70,6 +69,7 @@ from millstream_server.broker.replication.followed_partitions import FollowedPar
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
+from millstream_server.broker.restoring.servicer import RESTORE_SERVICE, RestoreServicer
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
