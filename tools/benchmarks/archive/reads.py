@@ -48,7 +48,7 @@ def measure_reads(megabytes: int, repeat: int, servers: Servers, report: Report)
 def _archive(line_count: int, servers: Servers, report: Report) -> tuple[Facts, int]:
     """Move a new log to the archive, and return its facts and its size there."""
     proxy = servers.proxy
-    with servers.node() as node:
+    with servers.node(backup_interval_ms=0) as node:
         create_topic(node.address, _TOPIC, {"remote.storage.enable": "true"})
         progress(f"writing {line_count:,} lines")
         proxy.requests.clear()
