@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
 
 from millstream_server.runtime.system.interfaces import T
@@ -19,14 +20,19 @@ class Submits(Protocol):
 async def run_job(executor: Submits, job: Callable[[], T]) -> T:
     """Run a job and return its result, or raise its exception."""
     future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+    executor.submit(job, partial(_complete, future))
+    try:
+        return await future
+    finally:
+        # An exception refers to this frame, and the future to the exception. That cycle would keep
+        # the buffers of the job and its callers until a garbage collection, which is rare.
+        del future
 
-    def done(result: T | None, error: BaseException | None) -> None:
-        if future.done():  # the caller was cancelled
-            return
-        if error is not None:
-            future.set_exception(error)
-        else:
-            future.set_result(result)  # type: ignore[arg-type]
 
-    executor.submit(job, done)
-    return await future
+def _complete(future: asyncio.Future[T], result: T | None, error: BaseException | None) -> None:
+    if future.done():  # the caller was cancelled
+        return
+    if error is not None:
+        future.set_exception(error)
+    else:
+        future.set_result(result)  # type: ignore[arg-type]

@@ -94,6 +94,9 @@ class PoolRead(Generic[T]):
         """Store the outcome of the job, and notify the caller."""
         self._value, self._error = value, error
         self._done(self)
+        # The callback may keep this read, as a future does. That cycle would hold the records until
+        # a garbage collection, which is rare.
+        del self._done
 
     def result(self) -> T:
         """Return the job's value and charge its time to the budget, or raise the job's exception.

@@ -2,6 +2,8 @@
 
 import asyncio
 import errno
+import gc
+import weakref
 from pathlib import Path
 
 import pytest
@@ -198,3 +200,26 @@ async def test_an_idle_broker_keeps_no_rebuilt_batches(node, log, monkeypatch):
     monkeypatch.setattr(filling, "_UNUSED_S", 0.01)
     assert await subscribed(node) == VALUES
     await until(lambda: log.directory.filled.size_bytes == 0)
+
+
+async def test_a_read_frees_its_result_and_spans_without_a_garbage_collection(
+    node, log, monkeypatch
+):
+    await produce(node, produce_request(node.replica("logs").state.topic_id, batch_of(VALUES[0])))
+    log.flush()
+    seal(log, now_ms=node.app.replicas.context.clock.wall_ms())
+
+    def read_both():
+        return {log.read(offset, 1, len(VALUES) + 1) for offset in (0, len(VALUES))}
+
+    spans, add = weakref.WeakSet(), log.directory.filled.add
+    monkeypatch.setattr(log.directory.filled, "add", lambda span: (spans.add(span), add(span)))
+    gc.disable()
+    try:
+        read = node.app.replicas.reader.read_on_pool(node.replica("logs"), 0, read_both, len)
+        result = weakref.ref(await read)
+        assert len(spans) == 2
+        log.directory.filled.clear()
+        await until(lambda: not spans and result() is None)
+    finally:
+        gc.enable()
