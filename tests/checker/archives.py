@@ -15,7 +15,8 @@ _SEGMENT_OBJECTS = ("parquet", "outline", "index", "aborted")
 
 def published_head(keys: Iterable[str], topic_id: bytes, partition: int) -> str | None:
     """Return the key of the head that an SQL engine uses."""
-    return max((key for key in keys if f"/{topic_id.hex()}-{partition}/" in key), default=None)
+    folder = f"/{topic_id.hex()}-{partition}/"
+    return max((key for key in keys if folder in key and key.endswith(".head.json")), default=None)
 
 
 class Manifest:
