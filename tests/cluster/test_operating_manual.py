@@ -35,6 +35,7 @@ ELSEWHERE = {
     "A partition has no leader": "test_damaged_logs.py",
     "A log is corrupt": "test_damaged_logs.py",
     "A metadata node lost its disk": "test_lost_disk.py",
+    "Taking backups": "test_continuous_backup.py",
     "The metadata version": "test_feature_gate.py",
 }
 
@@ -102,8 +103,11 @@ def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
     for example in runnable(*CLUSTER_PAGES):
         if "group describe readers" in example.code:
             terminal.check(typed("millstream consume orders -g readers -o start -n 1"))
-        confirmed = example.code.replace("decommission", "decommission --yes")
-        terminal.check(replace(example, code=confirmed))
+        code = example.code.replace("decommission", "decommission --yes")
+        # This cluster has no archive, and occupies the ports that a restored node would use.
+        code = code.replace("restore --topic", "restore --from file:///mnt/backup --topic")
+        code = code.replace("millstream up --data restored", "test -d restored")
+        terminal.check(replace(example, code=code.replace("/mnt/", "$PWD/")))
 
 
 def test_the_settings_files_of_tls_init_connect_a_client_to_a_node(terminal: Terminal) -> None:
