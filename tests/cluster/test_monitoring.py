@@ -10,6 +10,8 @@ import resource
 import shutil
 import socket
 import ssl
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -31,6 +33,7 @@ from millstream import (
     TimedOutError,
     TopicPartition,
 )
+from millstream_server.backup.format.names import CHUNK
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
@@ -47,6 +50,7 @@ TOPIC, GROUP = "logs", "readers"
 TRANSACTIONAL_TOPIC = "orders"
 FLOODED_TOPIC = "flood"
 METADATA_ID, SYSLOG_BROKER_ID, SMALL_BROKER_ID, COORDINATOR_ID = 1, 2, 3, 4
+BACKUP_ALERTS = ("BackupOverdue", "RestoreFailing", "ErasurePending")
 
 
 class Watched:
@@ -212,10 +216,12 @@ def open_descriptors(pid: int) -> int:
     return now
 
 
-def hurried_rules() -> dict[str, Any]:
+def hurried_rules(*, of_backups: bool = False) -> dict[str, Any]:
     """The shipped alerts, with their durations shortened from minutes to seconds."""
     rules: dict[str, Any] = yaml.safe_load((DEPLOY / "prometheus" / "alerts.yml").read_text())
-    for rule in rules["groups"][0]["rules"]:
+    group = rules["groups"][0]
+    group["rules"] = [r for r in group["rules"] if r["alert"].endswith(BACKUP_ALERTS) == of_backups]
+    for rule in group["rules"]:
         if "for" in rule:
             rule["for"] = "1s"
         rule["expr"] = (
@@ -355,3 +361,38 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         assert seen == {
             rule["alert"].removeprefix("Millstream") for rule in rules["groups"][0]["rules"]
         }
+
+
+def test_the_alerts_of_backups_fire_and_clear(tmp_path: Path) -> None:
+    archive, separate = tmp_path / "archive", tmp_path / "separate"
+    config = {**archive_settings(archive), "backup.interval.ms": 1000}
+    cluster = LocalCluster.create(
+        tmp_path / "cluster", metadata=1, brokers=3, coordinators=1, config=config
+    )
+
+    def run(*words: str, check: bool = True) -> None:
+        command = [sys.executable, "-m", "millstream_server.cli", *words]
+        subprocess.run([*command, "-b", cluster.bootstrap_servers], input=b"secret\n", check=check)
+
+    with (
+        cluster,
+        Prometheus(tmp_path / "prometheus", cluster.plan, hurried_rules(of_backups=True)) as alerts,
+    ):
+        cluster.start()
+        run("topic", "create", "orders", "-p", "1")
+        run("produce", "orders")
+        run("backup", separate.as_uri())
+        [chunk] = separate.rglob(f"*{CHUNK}")
+        chunk.unlink()
+        run("restore", "--topic", "orders", "--as", "copy", "--from", separate.as_uri())
+        run("topic", "create", "leaks", "-p", "1")
+        run("produce", "leaks")
+        cluster.kill("broker-3")
+        run("erase", "leaks", "secret", "--yes", "--wait", "0s", check=False)
+        hidden = archive.rename(tmp_path / "hidden")
+        alerts.wait_firing("RestoreFailing", "ErasurePending")
+        alerts.wait_firing("BackupOverdue")
+        run("topic", "delete", "copy", "--yes")
+        hidden.rename(archive)
+        cluster.restart("broker-3")
+        alerts.wait_quiet()
