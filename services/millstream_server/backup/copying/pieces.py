@@ -1,4 +1,4 @@
-"""Prepares batches for a chunk. The functions are pure, but too slow for an event loop."""
+"""Prepares batches for a chunk. The functions do no I/O, but are too slow for an event loop."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -9,6 +9,7 @@ from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, frame
 from millstream_server.archive.manifests.format import Span
 from millstream_server.backup.format.chunks import batches_in
 from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.runtime.system.gil import sharing_gil
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.compacted_batches import is_joined, rows_of
 from millstream_server.storage.batches.erased_batches import divided, without_erased
@@ -37,7 +38,7 @@ def piece_of(frames: bytes, offsets: range, erased: ErasedOffsets) -> Piece:
     """Verify batches, and return them without erased records, from exactly the start of ``offsets``
     to at most their end. Raises CorruptBatchError."""
     batches: list[_Batch] = []
-    for batch, header in _within(frames, offsets):
+    for batch, header in sharing_gil(_within(frames, offsets)):
         if erased and erased.overlaps(header.base_offset, header.next_offset):
             batches += _parsed(without_erased(batch, header, erased))
         else:
@@ -46,7 +47,7 @@ def piece_of(frames: bytes, offsets: range, erased: ErasedOffsets) -> Piece:
     expected = [offsets.start, *(header.next_offset for header in headers[:-1])]
     if [header.base_offset for header in headers] != expected:
         raise CorruptBatchError(f"the batches from offset {offsets.start} on are not consecutive")
-    frames = b"".join([frame(batch) for batch, _ in batches])
+    frames = b"".join([frame(batch) for batch, _ in sharing_gil(batches)])
     span = Span(
         base_offset=offsets.start,
         end_offset=headers[-1].next_offset,
@@ -112,7 +113,7 @@ def _has_holes(header: BatchHeader) -> bool:
 def _oldest_ms(batches: Sequence[_Batch]) -> int | None:
     """Return a lower bound for both timestamp types. Kafka's records are too slow to decode."""
     oldest_ms = min(header.append_timestamp_ms for _, header in batches)
-    for batch, header in batches:
+    for batch, header in sharing_gil(batches):
         if header.is_control or not header.record_count:
             continue
         if header.is_kafka:

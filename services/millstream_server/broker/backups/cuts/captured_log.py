@@ -3,9 +3,11 @@
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from functools import cached_property, partial
+from itertools import islice
 from operator import attrgetter
 
 from millstream.record import CorruptBatchError
+from millstream.record.batch import iterate_frames
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.format import ArchivedSegment, encode_aborted
 from millstream_server.archive.manifests.names import (
@@ -36,6 +38,8 @@ from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 # Small reads keep the threads and the connection available to consumers.
 _READ_BYTES_MAX = 1024 * 1024
+# A read holds the GIL for each batch, so logs with small batches get smaller reads.
+_READ_BATCHES, _READ_BYTES_MIN = 64, 32 * 1024
 # A client gives the files of a segment its own names.
 _UNNAMED = Stem(0, 0, "0")
 
@@ -54,6 +58,7 @@ class CapturedLog:
         self._erasure = erasure
         self._is_final = is_final
         self._is_released = False
+        self._read_bytes = _READ_BYTES_MIN
         self._generation = log.generation
         self._check_current()
         self.end_offset = end = replicas.reader.latest_offset(replica, READ_UNCOMMITTED)
@@ -95,14 +100,18 @@ class CapturedLog:
     async def read(self, start_offset: int, end_offset: int, bytes_max: int) -> bytes:
         """Return stored batches, within the broker's budget for cold reads."""
         reader, replica = self._replicas.reader, self._replica
-        limits = min(bytes_max, _READ_BYTES_MAX), min(end_offset, self.end_offset)
+        limits = min(bytes_max, self._read_bytes), min(end_offset, self.end_offset)
 
         def read() -> bytes:
             return reader.read(replica, READ_UNCOMMITTED, start_offset, *limits, verified=True).data
 
         with self._reading(start_offset):
             await self._await_compaction()
-            return await reader.read_on_pool(replica, start_offset, read, len)
+            data = await reader.read_on_pool(replica, start_offset, read, len)
+        if ends := [frame.end for frame in islice(iterate_frames(data), _READ_BATCHES)]:
+            wanted_bytes = ends[-1] * _READ_BATCHES // len(ends)
+            self._read_bytes = max(_READ_BYTES_MIN, min(wanted_bytes, _READ_BYTES_MAX))
+        return data
 
     async def aborted(self, start_offset: int, end_offset: int) -> Sequence[AbortedTransaction]:
         """Return the transactions in a range that were aborted before the cut."""
