@@ -37,7 +37,7 @@ from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 # Small reads keep the threads and the connection available to consumers.
-_READ_BYTES_MAX = 1024 * 1024
+_READ_BYTES_MAX = 256 * 1024
 # A read holds the GIL for each batch, so logs with small batches get smaller reads.
 _READ_BATCHES, _READ_BYTES_MIN = 64, 32 * 1024
 # A client gives the files of a segment its own names.
