@@ -110,8 +110,8 @@ def _report(
     output.note(
         f"would prepare {folder}"
         if invocation.dry_run
-        else f"now run `{command}`, and keep the backup until `millstream restore status` lists "
-        "no topic"
+        else f"now run `{command}`, and keep the backup until `millstream restore status` says "
+        "that the cluster has its own"
     )
     output.show(
         {
