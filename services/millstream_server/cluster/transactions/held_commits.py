@@ -1,4 +1,4 @@
-"""What the coordinators report while they hold back their commits. This module does no I/O."""
+"""The reports of coordinators that hold back their commits. This module does no I/O."""
 
 from collections.abc import Sequence
 

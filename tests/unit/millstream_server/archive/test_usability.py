@@ -1,4 +1,4 @@
-"""What a broker reports to the controller about its access to the archive."""
+"""A broker's reports to the controller about its access to the archive."""
 
 import pytest
 

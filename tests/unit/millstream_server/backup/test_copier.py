@@ -1,4 +1,4 @@
-"""What the copier uploads, keeps and removes as a log changes."""
+"""The objects that the copier uploads, keeps and removes as a log changes."""
 
 from random import Random
 
