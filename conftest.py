@@ -55,8 +55,7 @@ def _forked_nodes():
     launcher.close()
 
 
-@pytest.fixture(autouse=True)
-def _restored_loggers():
+def _restore_loggers():
     """A command that runs in the test's process configures the SDK's loggers. A handler that it
     leaves behind would write to the closed stderr of that test."""
     names = ("millstream", "millstream.reach", "millstream.offsets")
@@ -65,3 +64,8 @@ def _restored_loggers():
     for logger, level, handlers in saved:
         logger.setLevel(level)
         logger.handlers[:] = handlers
+
+
+_loggers_of_test = pytest.fixture(_restore_loggers, autouse=True)
+# The fixtures of a module also run commands, before those of its first test begin.
+_loggers_of_module = pytest.fixture(_restore_loggers, autouse=True, scope="module")

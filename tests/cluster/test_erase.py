@@ -2,7 +2,6 @@
 
 import io
 import json
-import logging
 import shutil
 from contextlib import suppress
 
@@ -32,9 +31,7 @@ def run(capsys):
         assert bool(code) == fails, output
         return output
 
-    yield run
-    for name in ("millstream", "millstream.reach", "millstream.offsets"):
-        logging.getLogger(name).setLevel(logging.NOTSET)
+    return run
 
 
 @pytest.fixture(scope="module")

@@ -2,7 +2,6 @@
 
 import io
 import json
-import logging
 import shlex
 from contextlib import redirect_stdout
 from typing import NamedTuple
@@ -52,9 +51,7 @@ def run(secured, admin, capsys, monkeypatch):
         capsys.readouterr()
         return Result(main(shlex.split(line)), *capsys.readouterr())
 
-    yield run
-    for name in ("millstream", "millstream.reach", "millstream.offsets"):
-        logging.getLogger(name).setLevel(logging.NOTSET)
+    return run
 
 
 def test_one_line_creates_a_token_that_can_only_write_or_only_read(run, tmp_path):
