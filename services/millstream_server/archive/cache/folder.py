@@ -13,6 +13,9 @@ from typing import cast
 from millstream_server.runtime.system.interfaces import Executor, Files, T
 from millstream_server.storage.sealed.cached import Extent, checksums_of
 
+# The name of the folder, in the log directory.
+CACHE_FOLDER = "archive-cache"
+
 
 class CacheFolder:
     """Does the cache's disk I/O in order on one thread, so an eviction frees its space before the

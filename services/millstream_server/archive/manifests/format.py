@@ -15,6 +15,7 @@ from msgspec import DecodeError, Meta, Struct, json
 from msgspec.structs import asdict
 
 from millstream_metadata.archive import ArchivePointer
+from millstream_protocol.v1.backup_metadata_pb2 import StoredObject
 from millstream_server.archive.manifests.names import NAME_PATTERN
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochStart
@@ -46,6 +47,11 @@ class ObjectRef(Struct, frozen=True, gc=False):
         """Raise CorruptManifestError unless the data is the object's content."""
         if self.of(self.name, data) != self:
             raise CorruptManifestError("its size or checksum does not match")
+
+
+def ref_of(stored: StoredObject) -> ObjectRef:
+    """Convert a reference in the metadata."""
+    return ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
 
 
 class Span(Struct, frozen=True, kw_only=True, gc=False):

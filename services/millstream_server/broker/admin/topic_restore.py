@@ -6,7 +6,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import cluster_folder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
@@ -103,8 +103,8 @@ async def _continuous_backup(
     image = context.cluster.image
     if context.archive is None or image.backups.commit is None:
         return None
-    store, root, ref = context.archive.store, root_of(image), image.backups.commit.point
-    point = await points.read_point(store, root, ObjectRef(ref.name, ref.size_bytes, ref.crc32c))
+    store, root, ref = context.archive.store, root_of(image), ref_of(image.backups.commit.point)
+    point = await points.read_point(store, root, ref)
     return store, points.FoundBackup(root, point)
 
 

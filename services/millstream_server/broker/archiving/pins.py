@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from millstream_metadata.archive import ArchivePointer
-from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, StoredObject
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.binding import ArchiveBinding
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.format import ObjectRef, ref_of
 from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
 from millstream_server.archive.store.errors import LOST, MissingObjectError, StoreError
 from millstream_server.backup.format.point import Point
@@ -132,11 +132,6 @@ class Pins:
                 else:
                     points.append(await read_published(store, root_of(image), name))
         return points
-
-
-def ref_of(stored: StoredObject) -> ObjectRef:
-    """Convert a reference in the metadata."""
-    return ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
 
 
 @contextmanager

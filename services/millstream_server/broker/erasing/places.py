@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 from millstream_metadata.image_codec import decode_image
 from millstream_metadata.topics import topic_config
-from millstream_server.archive.manifests.format import ObjectRef, decode_page
+from millstream_server.archive.manifests.format import decode_page, ref_of
 from millstream_server.archive.manifests.names import PartitionFolder, root_of
 from millstream_server.backup.format.manifest import decode_manifest
 from millstream_server.backup.points import read_point
@@ -29,8 +29,7 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogC
         remote_reads(replicas).access.sources.store(context.archive.store.url),
         root_of(image),
     )
-    ref = ObjectRef(commit.point.name, commit.point.size_bytes, commit.point.crc32c)
-    point = await store.wait(read_point(store.objects, root, ref))
+    point = await store.wait(read_point(store.objects, root, ref_of(commit.point)))
     for topic in (topic for topic in point.topics if topic.topic_id == key.topic_id.hex()):
         for backup in (each for each in topic.partitions if each.partition == key.partition):
             folder = topic.folder(root, key.partition)

@@ -8,7 +8,7 @@ from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.point import Point
@@ -172,9 +172,8 @@ async def _committed_point(broker: BrokerContext) -> Point | None:
     problem = f"broker {broker.node_id} cannot read the continuous backup, so nothing was erased"
     if broker.archive is None:
         raise ServiceError(Reason.INVALID_CONFIG, f"{problem}: set its archive.url")
-    ref = ObjectRef(commit.point.name, commit.point.size_bytes, commit.point.crc32c)
     try:
-        return await read_point(broker.archive.store, root_of(image), ref)
+        return await read_point(broker.archive.store, root_of(image), ref_of(commit.point))
     except StoreError as error:
         raise ServiceError(Reason.UNAVAILABLE, f"{problem}: {error}", indeterminate=False) from None
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from millstream_metadata.image import OFFSETS_TOPIC, TopicState
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.backup.format.chunks import batches_in
@@ -72,9 +72,7 @@ class Seeder:
         await self._offload(partial(self._seed.append_new, offsets.batches(), *self._stamp))
 
     async def _copy(self) -> None:
-        stored = self._source.manifest
-        ref = ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
-        manifest = await self._loader.manifest(self._folder, ref)
+        manifest = await self._loader.manifest(self._folder, ref_of(self._source.manifest))
         required = await self._required_seam(manifest)
         try:
             await self._copy_from(manifest, await self._preferred_seam(manifest, required))

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Protocol
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.cache.folder import CACHE_FOLDER
 from millstream_server.broker.maintenance.sealing.rewriting import Rewriting
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
@@ -164,7 +165,7 @@ class Wiper:
             pool.restart()
 
     async def _drop_block_cache(self) -> None:
-        files, folder = self._directory.files, f"{self._directory.path}/archive-cache"
+        files, folder = self._directory.files, f"{self._directory.path}/{CACHE_FOLDER}"
         names = []
         with suppress(FileNotFoundError):
             names = await run_job(self._thread, partial(files.list_directory, folder))

@@ -4,12 +4,12 @@ from typing import NamedTuple
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.points import publish_point, published_names
 from millstream_server.broker.archiving.context import ArchiverContext
-from millstream_server.broker.archiving.pins import ref_of
 
 
 class Published(NamedTuple):

@@ -8,7 +8,7 @@ from functools import partial
 from operator import attrgetter
 
 from millstream_server.archive.binding import ArchiveBinding
-from millstream_server.archive.cache.folder import CacheFolder
+from millstream_server.archive.cache.folder import CACHE_FOLDER, CacheFolder
 from millstream_server.broker.replicas.archived.access import ArchiveAccess
 from millstream_server.broker.replicas.archived.downloads import Downloads
 from millstream_server.broker.replicas.archived.frames import beginning_at
@@ -28,7 +28,6 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.run import Run
 
-_CACHE_FOLDER = "archive-cache"
 _SHRINK_S = 1
 
 
@@ -49,7 +48,7 @@ class ArchivedReads:
         self._context = context = replicas.context
         self._archive = archive
         self._spans = context.directory.filled
-        folder = CacheFolder(files, f"{context.directory.path}/{_CACHE_FOLDER}", thread)
+        folder = CacheFolder(files, f"{context.directory.path}/{CACHE_FOLDER}", thread)
         sources = Sources(context, replicas.by_key, replicas.erasures.read)
         self.access = ArchiveAccess(context, archive, sources, folder)
         self.problems = self.access.problems

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
 from millstream_server.archive.loader import ManifestLoader, between
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
@@ -153,9 +153,8 @@ class Sources:
             await store.close()
 
     async def _open(self, key: LogKey, source: RestoreSource) -> OpenSource:
-        store, stored, end = self.store(source.url), source.manifest, source.end_offset
+        store, ref, end = self.store(source.url), ref_of(source.manifest), source.end_offset
         folder = PartitionFolder(source.root, "", source.source_topic_id, source.partition)
-        ref = ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
         interrupted: Sequence[AbortedTransaction]
         try:
             manifest = await store.wait(store.manifests.load(folder, ref, decode_manifest))
