@@ -12,18 +12,13 @@ REPEAT is the number of runs per median. The run fails if a search returns a wro
 if it misses a goal.
 """
 
-import shutil
-import signal
 import sys
 from functools import partial
 
-from tests.cluster.request_cost.versions import BenchmarkError
+from tools.benchmarks.archive.parts import run_parts
 from tools.benchmarks.archive.producers import measure_producers
 from tools.benchmarks.archive.reads import measure_reads
-from tools.benchmarks.archive.servers import running_servers
-from tools.benchmarks.report import Report
-from tools.benchmarks.search.timing import WrongHitsError
-from tools.figures import integer, selection
+from tools.figures import integer
 
 
 def main() -> None:
@@ -32,21 +27,11 @@ def main() -> None:
     repeat, delay_ms = integer("REPEAT", 3), integer("DELAY", 30)
     if min(megabytes, seconds, repeat) < 1 or delay_ms < 0:
         sys.exit("MEGABYTES, SECONDS and REPEAT must be at least 1, and DELAY at least 0")
-    if not shutil.which("minio"):
-        sys.exit("this benchmark needs minio, which is minio-server on conda-forge")
-    # SIGTERM also stops the servers and removes their gigabytes of data.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    report = Report()
     parts = {
         "reads": partial(measure_reads, megabytes),
         "producers": partial(measure_producers, seconds),
     }
-    try:
-        for name in selection("ONLY", parts):
-            with running_servers(delay_ms) as servers:
-                parts[name](repeat, servers, report)
-    except (BenchmarkError, WrongHitsError) as error:
-        sys.exit(str(error))
+    report = run_parts(parts, repeat, delay_ms)
     report.print(megabytes=megabytes, delay_ms=delay_ms, repeat=repeat)
 
 
