@@ -5,7 +5,8 @@ Once a point with that number is committed, an object that no live point refers 
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import suppress
 from itertools import groupby
 
 from millstream_server.archive.manifests.format import ObjectRef, PageRef
@@ -30,29 +31,34 @@ def is_collectable(key: str, sequence: int) -> bool:
 
 
 async def referenced_names(
+    loader: BackupLoader, folder: PartitionFolder, manifests: Iterable[ObjectRef]
+) -> set[str]:
+    """Return the names of some manifests and of all their objects, including the archive's."""
+    return {name async for names in walk_names(loader, folder, manifests) for name in names}
+
+
+async def walk_names(
     loader: BackupLoader,
     folder: PartitionFolder,
     manifests: Iterable[ObjectRef],
     *,
-    skips_missing_pages: bool = False,
-) -> set[str]:
-    """Return the names of some manifests and of all their objects, including the archive's."""
-    names: set[str] = set()
+    skips_missing: bool = False,
+) -> AsyncIterator[list[str]]:
+    """Yield the ``referenced_names``, at most one page at a time. Shared pages are read once."""
+    skipped = (MissingObjectError,) if skips_missing else ()
+    pages: dict[str, PageRef] = {}
     for manifest in dict.fromkeys(manifests):
-        names.add(manifest.name)
-        for span in (await loader.manifest(folder, manifest)).spans:
-            if not isinstance(span, PageRef):
-                names.update(ref.name for ref in span.objects)
-            elif span.page.name not in names:
-                try:
-                    entries = await loader.page(folder, span)
-                except MissingObjectError:
-                    if not skips_missing_pages:
-                        raise
-                    continue
-                names.add(span.page.name)
-                names.update(ref.name for entry in entries for ref in entry.objects)
-    return names
+        with suppress(*skipped):
+            for span in (await loader.manifest(folder, manifest)).spans:
+                if isinstance(span, PageRef):
+                    pages[span.page.name] = span
+                else:
+                    yield [ref.name for ref in span.objects]
+            yield [manifest.name]
+    for name, page in pages.items():
+        with suppress(*skipped):
+            entries = await loader.page(folder, page)
+            yield [name, *(ref.name for entry in entries for ref in entry.objects)]
 
 
 async def partition_garbage(

@@ -1,6 +1,7 @@
 """Deletes the objects that a partition no longer needs. ``archive/garbage.py`` has the rules."""
 
 from collections.abc import Iterable, Set
+from itertools import chain
 
 from millstream_server.archive.garbage import GracePeriods, deletable, is_abandoned
 from millstream_server.archive.manifests.format import Head, PageRef
@@ -57,18 +58,20 @@ class Collecting:
         sequences = self._superseding.due(now_ms)
         due = [superseded for superseded in head.superseded if superseded.sequence in sequences]
         if due or abandoned:
-            pinned = await self._pinned(await manifest.check())
-            names = [name for superseded in due for name in superseded.names]
-            await self._delete(dict.fromkeys(names + abandoned), pinned)
+            published = await manifest.check()
+            batches = [[name for superseded in due for name in superseded.names] + abandoned]
             for page in (page for superseded in due for page in superseded.pages):
-                await self._delete_page(page, pinned)
+                batches += await self._names_in(page), [page.page.name]
+            pinned = await self._pinned(chain(*batches), published)
+            for names in batches:
+                await self._delete(dict.fromkeys(names), pinned)
         manifest.collected.update(sequences)
         self._abandoned.remove(abandoned)
         self._next_ms = now_ms + self._period_ms // _BATCHES_PER_DELAY
 
-    async def _pinned(self, published: Iterable[str]) -> set[str]:
+    async def _pinned(self, names: Iterable[str], published: Iterable[str]) -> set[str]:
         """A later sweep finds the objects that are no longer pinned."""
-        by_backup = await self._context.pins.of(self._manifest.folder)
+        by_backup = await self._context.pins.among(self._manifest.folder, names)
         return by_backup | await pinned_names(self._manifest, published)
 
     async def _sweep(self, head: Head) -> None:
@@ -76,8 +79,7 @@ class Collecting:
         published = await manifest.check()
         if head.name not in published:
             await manifest.publish()
-        referenced = await self._pinned(published)
-        referenced.update((head.name, *(page.page.name for page in head.pages)))
+        referenced = {head.name, *(page.page.name for page in head.pages)}
         async for segment in manifest.segments(head):
             referenced.update(segment.names)
         for superseded in head.superseded:
@@ -91,6 +93,7 @@ class Collecting:
             name = listed.key.removeprefix(f"{manifest.folder.path}/")
             if is_abandoned(name, *evidence):
                 found.append(name)
+        found = deletable(found, await self._pinned(found, published))
         self._swept_ms, manifest.needs_sweep = context.clock.monotonic_ms(), False
         self._abandoned.observe(sorted(found), self._swept_ms)
 
@@ -99,7 +102,7 @@ class Collecting:
         heads = [folder.published_key(name) for name in names if name.endswith(HEAD)]
         await self._context.delete([*heads, *map(folder.key, names)])
 
-    async def _delete_page(self, page: PageRef, pinned: Set[str]) -> None:
+    async def _names_in(self, page: PageRef) -> list[str]:
         try:
             segments = await self._context.archive.manifests.page(self._manifest.folder, page)
         except StoreError as error:
@@ -107,5 +110,4 @@ class Collecting:
                 raise
             # Most likely, an earlier attempt has deleted the page and its segments.
             segments, self._manifest.needs_sweep = (), True
-        await self._delete((name for segment in segments for name in segment.names), pinned)
-        await self._delete([page.page.name], pinned)
+        return [name for segment in segments for name in segment.names]

@@ -72,8 +72,9 @@ class Erasing:
             used.update(segment.names)
         if context.pins.has_older_copy(folder, manifest.pointer):
             raise ServiceError(Reason.UNAVAILABLE, "a backup still reads the replaced segments")
-        used.update(await context.pins.of(folder))
-        if keys := [folder.key(name) for name in names if _has_records(name) and name not in used]:
+        unused = [name for name in names if name not in used and _has_records(name)]
+        pinned = await context.pins.among(folder, unused)
+        if keys := [folder.key(name) for name in unused if name not in pinned]:
             await context.presences.check_erasure()
             await context.delete(keys, at_once=True)
 

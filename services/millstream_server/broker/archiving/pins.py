@@ -1,16 +1,16 @@
 """Finds the objects of the archive that the continuous backup needs."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.manifests.format import ObjectRef, ref_of
 from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
-from millstream_server.archive.store.errors import LOST, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.point import Point
-from millstream_server.backup.garbage import referenced_names
+from millstream_server.backup.garbage import walk_names
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import published_names, read_point, read_published
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -61,8 +61,12 @@ class Pins:
         commit, stem = self._cluster.image.backups.commit, Stem.parse(manifest.name)
         return commit is None or stem is None or stem.sequence > commit.sequence
 
-    async def of(self, folder: PartitionFolder) -> set[str]:
-        """Return the names in a partition's folder that must not be deleted."""
+    async def among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
+        """Return the pinned ones of some names in a partition's folder. A set of all pinned names
+        would block the event loop for a long history."""
+        pinned: set[str] = set()
+        if not (candidates := set(names)):
+            return pinned
         # A copy becomes a draft and then part of a point, so they are inspected in this order.
         pointers = [pointer for copied, pointer in self._copying if pointer and copied == folder]
         manifests = list(filter(self._is_draft, self._drafts.get(folder, ())))
@@ -73,18 +77,15 @@ class Pins:
                     p.manifest for p in topic.partitions if p.partition == folder.partition
                 )
         manifests += (ref for source, ref in self.sources() if source.path == folder.path)
-        names: set[str] = set()
-        for manifest in dict.fromkeys(manifests):
-            with suppress(MissingObjectError):  # A lost manifest must not stop deletions for good.
-                names |= await referenced_names(
-                    self.loader, folder, [manifest], skips_missing_pages=True
-                )
+        # A lost manifest must not stop deletions for good.
+        async for used in walk_names(self.loader, folder, manifests, skips_missing=True):
+            pinned |= candidates.intersection(used)
         for pointer in pointers:
             head = await self._archive.manifests.head(folder, pointer)
-            names.update((head.name, *(page.page.name for page in head.pages)))
+            pinned |= candidates & {head.name, *(page.page.name for page in head.pages)}
             async for segment in self._archive.manifests.segments(folder, head):
-                names.update(segment.names)
-        return names
+                pinned |= candidates.intersection(segment.names)
+        return pinned
 
     async def has_topic(self, topic_id: bytes) -> bool:
         """Return True if a point or a restore needs a deleted topic."""

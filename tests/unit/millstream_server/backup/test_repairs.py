@@ -3,7 +3,7 @@
 import pytest
 
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
-from millstream_server.backup.garbage import referenced_names
+from millstream_server.backup.garbage import referenced_names, walk_names
 from millstream_server.backup.repairs import repairs_in
 from millstream_server.backup.verification import verify
 from tests.fakes.backed_up_log import BackedUpLog, inline
@@ -71,5 +71,18 @@ async def test_missing_page_leaves_the_other_objects_pinned():
     world = await paged()
     manifest, refs = await world.manifest(), [world.backup.manifest]
     world.bucket.delete(FOLDER.key(manifest.pages[0].page.name))
-    names = await referenced_names(world.loader, FOLDER, refs, skips_missing_pages=True)
-    assert manifest.chunks[-1].data.name in names
+    walk = walk_names(world.loader, FOLDER, refs, skips_missing=True)
+    assert manifest.chunks[-1].data.name in [name async for names in walk for name in names]
+
+
+async def test_walk_skips_a_missing_manifest_and_reads_a_shared_page_once():
+    world, refs = await paged(), []
+    for _ in range(3):
+        world.append(1)
+        await world.copy()
+        refs.append(world.backup.manifest)
+    world.bucket.delete(FOLDER.key(refs[0].name))
+    walk = walk_names(world.loader, FOLDER, refs, skips_missing=True)
+    walked = [name async for names in walk for name in names]
+    assert set(walked) == await referenced_names(world.loader, FOLDER, refs[1:])
+    assert walked.count((await world.manifest()).pages[0].page.name) == 1
