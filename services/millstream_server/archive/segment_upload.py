@@ -15,6 +15,7 @@ from millstream_server.archive.manifests.names import (
     Stem,
 )
 from millstream_server.archive.store.interface import FilePart, ObjectStore
+from millstream_server.runtime.system.gil import sharing_gil
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 from millstream_server.storage.sealed.jobs import SealedPaths
@@ -87,7 +88,7 @@ class SegmentUpload:
     def _add(self, files: OpenFiles, path: str, suffix: str) -> ObjectRef:
         file = self._opened.enter_context(closing(files.open(path, read_only=True)))
         name, size, checksum = f"{self._stem}{suffix}", file.size(), 0
-        for position in range(0, size, _PIECE_BYTES):
+        for position in sharing_gil(range(0, size, _PIECE_BYTES)):
             checksum = google_crc32c.extend(checksum, file.read(position, _PIECE_BYTES))
         self._parts[name] = FilePart(file, size, checksum)
         return ObjectRef(name, size, checksum)
@@ -95,7 +96,7 @@ class SegmentUpload:
     def _newest_times(self, outline: FilePart) -> tuple[int, int]:
         headers = [
             placed.header
-            for placed in walk_headers(outline.file, 0, outline.size)
+            for placed in sharing_gil(walk_headers(outline.file, 0, outline.size))
             if placed.header.next_offset > self.offsets.start
         ]
         if not headers or headers[-1].next_offset != self.offsets.stop:

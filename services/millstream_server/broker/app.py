@@ -214,11 +214,11 @@ class BrokerApp:
         except OSError:  # ``Upkeep`` retries, and reports the error.
             return None
 
-    def _thread(self, name: str) -> Executor:
-        make = self._executor
-        executor = (
-            make(name) if make is not None else ThreadExecutor(name, asyncio.get_running_loop())
-        )
+    def _thread(self, name: str, *, is_bulk: bool = False) -> Executor:
+        if self._executor is not None:
+            executor = self._executor(name)
+        else:
+            executor = ThreadExecutor(name, asyncio.get_running_loop(), is_bulk=is_bulk)
         self._executors.append(executor)
         return executor
 
@@ -276,7 +276,10 @@ class BrokerApp:
             writer=self.writer,
             soon=self._soon,
             reads=ReadPool(
-                [self._thread(f"log-read-{n}") for n in range(config.cold_read_threads)]
+                [
+                    self._thread(f"log-read-{n}", is_bulk=True)
+                    for n in range(config.cold_read_threads)
+                ]
             ),
             checks=self._thread("batch-check"),
             fills=self._fills,
@@ -391,7 +394,7 @@ class BrokerApp:
         from millstream_server.broker.archiving.context import ArchiverContext
         from millstream_server.broker.archiving.deleted_topics import DeletedTopics
 
-        thread = self._thread("log-archiving")
+        thread = self._thread("log-archiving", is_bulk=True)
         context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
         self._archive_loops["broker-archives"] = Archiver(context).run
         self._archive_loops["broker-commits-uploads"] = context.commits.run

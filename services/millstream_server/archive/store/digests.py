@@ -2,6 +2,8 @@
 
 import hashlib
 
+from millstream_server.runtime.system.gil import in_slices
+
 
 class PartDigests:
     """The MD5 digests of an upload's parts. Hashing releases the GIL."""
@@ -19,7 +21,8 @@ class PartDigests:
                 self._parts.append(hashlib.md5(usedforsecurity=False))
                 self._free_bytes = self.part_bytes
             piece, rest = rest[: self._free_bytes], rest[self._free_bytes :]
-            self._parts[-1].update(piece)
+            for view in in_slices(piece):
+                self._parts[-1].update(view)
             self._free_bytes -= len(piece)
 
     def etag(self) -> str:

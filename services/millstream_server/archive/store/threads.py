@@ -24,7 +24,7 @@ class StoreThreads:
         """Return the job's result, or raise its exception."""
         loop = asyncio.get_running_loop()
         await self._slots.acquire()
-        thread = self._idle.pop() if self._idle else ThreadExecutor(self._name, loop)
+        thread = self._idle.pop() if self._idle else ThreadExecutor(self._name, loop, is_bulk=True)
         future: asyncio.Future[T] = loop.create_future()
 
         def done(result: T | None, error: BaseException | None) -> None:

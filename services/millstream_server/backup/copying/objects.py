@@ -8,8 +8,6 @@ from random import Random
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from millstream.record import compress
-from millstream.record.compression import ZSTD
 from millstream_server.archive.manifests.format import (
     ObjectRef,
     PageRef,
@@ -21,6 +19,7 @@ from millstream_server.archive.manifests.format import (
 from millstream_server.archive.manifests.names import ABORTED, PAGE, PartitionFolder, Stem
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.pieces import Piece, piece_of, settled
+from millstream_server.backup.format.chunks import encode_chunk
 from millstream_server.backup.format.manifest import Chunk, Entry, EntryPage, offsets_of
 from millstream_server.backup.format.names import CHUNK, new_stem
 from millstream_server.backup.loader import BackupLoader, Offload
@@ -93,7 +92,7 @@ class PartitionObjects(Struct, frozen=True):
         self, pieces: Sequence[Piece], aborted: Iterable[AbortedTransaction]
     ) -> Chunk:
         """Store consecutive pieces as a chunk."""
-        data = await self.offload(lambda: compress(ZSTD, b"".join(each.frames for each in pieces)))
+        data = await self.offload(lambda: encode_chunk([each.frames for each in pieces]))
         spans = [piece.span for piece in pieces]
         total = total_of(spans, spans[0].base_offset, spans[-1].end_offset)
         chunk = Chunk(

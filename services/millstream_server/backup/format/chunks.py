@@ -1,12 +1,27 @@
-"""Decodes chunks. This takes milliseconds, so it must not run on a node's event loop."""
+"""Encodes and decodes chunks. This takes milliseconds, so it must not run on an event loop."""
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Sequence
 
 from millstream.record import BatchHeader, CorruptBatchError, decompress, parse_header, verify_batch
 from millstream.record.batch import iterate_frames
 from millstream.record.compression import ZSTD, DecompressionError
 from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.backup.format.manifest import Chunk
+from millstream_server.runtime.system.gil import in_slices
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+
+def encode_chunk(pieces: Sequence[bytes]) -> bytes:
+    """Return the object for consecutive pieces of framed batches."""
+    compressor = zstd.ZstdCompressor(level=1)
+    compressor.set_pledged_input_size(sum(map(len, pieces)))
+    blocks = [compressor.compress(view) for view in in_slices(*pieces)]
+    return b"".join([*blocks, compressor.flush()])
 
 
 def decode_chunk(chunk: Chunk, data: bytes) -> bytes:

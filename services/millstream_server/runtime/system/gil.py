@@ -8,6 +8,7 @@ from millstream_server.runtime.system.interfaces import T
 _TURN_S = 0.000_2
 # With no pause at all, this thread would take the GIL again before a waiting thread has woken up.
 _PAUSE_S = 0.000_05
+_SLICE_BYTES = 128 * 1024
 
 
 def sharing_gil(items: Iterable[T]) -> Iterator[T]:
@@ -19,3 +20,13 @@ def sharing_gil(items: Iterable[T]) -> Iterator[T]:
         if time.perf_counter() > due_s:
             time.sleep(_PAUSE_S)
             due_s = time.perf_counter() + _TURN_S
+
+
+def in_slices(*buffers: bytes | memoryview) -> Iterator[memoryview]:
+    """Yield slices to hash or compress, with the same pauses. Such work releases the GIL, but a
+    thread that wakes up on the same processor would wait for the end of the kernel's time slice."""
+    return sharing_gil(
+        view[position : position + _SLICE_BYTES]
+        for view in map(memoryview, buffers)
+        for position in range(0, len(view), _SLICE_BYTES)
+    )

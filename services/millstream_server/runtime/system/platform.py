@@ -299,7 +299,7 @@ def signal_group(group: int, number: signal.Signals) -> None:
 
 
 def schedule_as_batch(pid: int) -> None:
-    """Keep a process from interrupting others when it wakes up. Does nothing on macOS. Raises
-    OSError."""
+    """Keep a process or thread from interrupting others when it wakes up. Does nothing on macOS.
+    Raises OSError."""
     if not _IS_MACOS:
         os.sched_setscheduler(pid, os.SCHED_BATCH, os.sched_param(0))

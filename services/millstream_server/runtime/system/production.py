@@ -19,6 +19,7 @@ from millstream_server.runtime.system.platform import (
     WRITE_BUFFERS_MAX,
     drop_cached_pages,
     preallocate,
+    schedule_as_batch,
     sync_all,
     sync_data,
 )
@@ -211,8 +212,13 @@ class ThreadTeam:
 class ThreadExecutor:
     """One thread that runs jobs in order and hands the results to an event loop."""
 
-    def __init__(self, name: str, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self, name: str, loop: asyncio.AbstractEventLoop, *, is_bulk: bool = False
+    ) -> None:
+        """A thread for bulk work does not interrupt the event loop when it receives a job. It keeps
+        its priority, because it could otherwise be starved while it holds the GIL."""
         self._loop = loop
+        self._is_bulk = is_bulk
         self._jobs: queue.SimpleQueue[tuple[Callable[[], Any], Callable[..., None]] | None] = (
             queue.SimpleQueue()
         )
@@ -242,6 +248,9 @@ class ThreadExecutor:
         self._thread.join()
 
     def _run(self) -> None:
+        if self._is_bulk:
+            with contextlib.suppress(OSError):
+                schedule_as_batch(threading.get_native_id())
         while (item := self._jobs.get()) is not None:
             job, done = item
             result, error = None, None
