@@ -1,4 +1,4 @@
-"""Runs the command line as an operator would."""
+"""Runs commands as an operator would."""
 
 import subprocess
 import sys
@@ -6,10 +6,15 @@ import sys
 from tests.cluster.request_cost.versions import BenchmarkError
 
 
-def millstream(*words: str) -> None:
-    """Run a command at a low priority, because it does not usually share the producer's
+def run(*words: str) -> None:
+    """Run a program at a low priority, because it does not usually share the producer's
     processors. Raises BenchmarkError if it fails."""
-    command = ["nice", "-n", "19", sys.executable, "-m", "millstream_server.cli", *words]
+    command = ["nice", "-n", "19", *words]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise BenchmarkError(f"millstream {' '.join(words)} failed: {result.stderr}")
+        raise BenchmarkError(f"{' '.join(words)} failed: {result.stderr}")
+
+
+def millstream(*words: str) -> None:
+    """Like ``run``, for the command line."""
+    run(sys.executable, "-m", "millstream_server.cli", *words)
