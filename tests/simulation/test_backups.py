@@ -12,6 +12,8 @@ REACHED = {
     "transactions-at-cuts": set(),
     "deletions-after-backups": {"points_with_trims", "points_sharing_archive"},
     "erasure-of-deleted-records": {"erasures", "points_with_deleted_topics"},
+    "erasure-between-elections": {"erasures", "preferred_elections"},
+    "unclean-election-in-erasure": {"erasures", "unclean_elections"},
 }
 
 

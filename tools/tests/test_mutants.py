@@ -9,7 +9,7 @@ from tools.campaigns.simulation.mutants import Mutant, all_mutants, apply, copy_
 
 MUTANTS = all_mutants()
 # The invariants of metadata, replication, producers, recovery, the archive and backups.
-RULES = {*(str(number) for number in range(1, 23)), "34", *map(str, range(45, 52)), "54"}
+RULES = {*(str(number) for number in range(1, 23)), "34", *map(str, range(45, 55))}
 # The mutants that every test run checks. If a change to the simulator alters the schedules, ``make
 # mutants ONLY=<name>`` prints a new seed.
 QUICK = (

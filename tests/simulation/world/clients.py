@@ -153,8 +153,9 @@ class Writer:
     async def _send_secret(self, producer: AsyncProducer, partition: int, secret: bytes) -> None:
         with suppress(MillstreamError):
             await (await producer.send(self.topic, secret, key=SECRET_KEY, partition=partition))
-            # With acks=1, the record may be absent from one leader's log, and in the next one's.
-            self.world.secrets.note(self.topic, secret, lambda: self._acks == "all")
+            self.world.secrets.note(self.topic, secret, lambda: self._acks != "0")
+            if self._acks == "1":
+                self.world.secrets.leader_only.add(secret)
 
     async def _note(self, send: Send, receipt: Any) -> None:
         try:

@@ -46,7 +46,7 @@ def scene_plan(
     configs = {"segment.bytes": "65536", "flush.mode": flush_mode}
     configs["min.insync.replicas"] = str(min(2, replicas))
     configs |= _COMPACTED if compacted else {}
-    ordered = sorted((*_leads(0.3, _A), *faults), key=lambda fault: fault.at)
+    ordered = sorted((*leads(0.3, _A), *faults), key=lambda fault: fault.at)
     plan = Plan(
         seed=0,
         brokers=len(_BROKERS),
@@ -66,11 +66,12 @@ def scene_plan(
     return replace(plan, **others)
 
 
-def _leads(at: float, broker: int) -> list[Fault]:
+def leads(at: float, broker: int) -> list[Fault]:
+    """The faults that make a broker the leader of the first partition."""
     return [Fault(at, "reassign", second=broker, amount=0.8), Fault(at + 0.05, "elect_preferred")]
 
 
-def _link(at: float, kind: str, source: int, target: int, lasts_s: float) -> Fault:
+def link(at: float, kind: str, source: int, target: int, lasts_s: float) -> Fault:
     """A fault between two machines, numbered as ``NetworkFaults`` does."""
     return Fault(at, kind, 3 * source + 1, target - (target > source), 1.0, lasts_s)
 
@@ -84,9 +85,9 @@ def _slow_answers(random: Random) -> Plan:
     cut = random.uniform(2.5, 3.0)
     return scene_plan(
         [
-            _link(1.0, "delay", _METADATA, _A, 4.0),
-            _link(cut, "cut_one_way", _A, _METADATA, _FENCED_S),
-            _link(cut + 1.0, "cut_one_way", _METADATA, _A, _FENCED_S),
+            link(1.0, "delay", _METADATA, _A, 4.0),
+            link(cut, "cut_one_way", _A, _METADATA, _FENCED_S),
+            link(cut + 1.0, "cut_one_way", _METADATA, _A, _FENCED_S),
             Fault(cut + 1.5, "wall_jump", amount=1.0),
         ]
     )
@@ -109,7 +110,7 @@ def _lagging_voters(random: Random) -> Plan:
 
 
 def _alone_in_sync(lasts_s: float) -> list[Fault]:
-    return [_link(1.0, "cut", _A, follower, lasts_s) for follower in (_B, _C)]
+    return [link(1.0, "cut", _A, follower, lasts_s) for follower in (_B, _C)]
 
 
 def _last_in_sync_dies(random: Random) -> Plan:
@@ -127,14 +128,14 @@ def _leads_again(random: Random) -> Plan:
     """A leads again after C's leadership has truncated records that only A and B had. B does not
     receive the records that follow."""
     back = random.uniform(2.3, 2.6)
-    faults = [_link(1.0, "cut", _A, _C, 1.2), *_leads(2.0, _C), *_leads(back, _A)]
-    faults.append(_link(back, "cut", _A, _B, 2.0))
+    faults = [link(1.0, "cut", _A, _C, 1.2), *leads(2.0, _C), *leads(back, _A)]
+    faults.append(link(back, "cut", _A, _B, 2.0))
     return scene_plan(faults, _HASTY, _STEADY, lag_ms=10_000)
 
 
 def _leads_with_old_watermark(random: Random) -> Plan:
     """B is elected without knowing A's last high watermark, which advanced when C left the ISR."""
-    faults = [_link(1.0, "cut", _A, _C, 4.0), _link(2.5, "cut_one_way", _A, _B, 2.0)]
+    faults = [link(1.0, "cut", _A, _C, 4.0), link(2.5, "cut_one_way", _A, _B, 2.0)]
     faults.append(Fault(random.uniform(3.5, 4.2), "kill", _A, lasts_s=2.0))
     faults.append(Fault(3.5, "slow_disk", _C, amount=0.3, lasts_s=3.0))
     return scene_plan(faults, lag_ms=2_000)
@@ -145,7 +146,7 @@ def _moved_unawares(random: Random) -> Plan:
     faults = []
     for at in (1.0, 6.0, 11.0):
         faults.append(Fault(at + random.uniform(0, 0.5), "reassign", lasts_s=2.5))
-        faults += _leads(at + 3.5, _A)
+        faults += leads(at + 3.5, _A)
     return scene_plan(faults, _STEADY, _STEADY)
 
 
@@ -153,7 +154,7 @@ def _drained_unawares(random: Random) -> Plan:
     """A leader is drained without learning of it. Then its connection to the controller breaks."""
     return scene_plan(
         [
-            _link(1.0, "cut_one_way", _METADATA, _A, 3.0),
+            link(1.0, "cut_one_way", _METADATA, _A, 3.0),
             Fault(1.0, "drain", _A, 1),
             Fault(random.uniform(1.6, 2.2), "drain", _A, lasts_s=2.0),
         ]
@@ -242,7 +243,7 @@ def _takeover_after_takeover(random: Random) -> Plan:
 def _rejected_batch_overtaken(random: Random) -> Plan:
     """A leader rejects a producer's batch for lack of disk space, and has space again when the
     following batches arrive over a slow link."""
-    faults = [_link(1.0, "delay", *ends, 17.0) for ends in ((_WRITER, _A), (_A, _WRITER))]
+    faults = [link(1.0, "delay", *ends, 17.0) for ends in ((_WRITER, _A), (_A, _WRITER))]
     faults += [
         Fault(at + random.uniform(0, 0.5), "disk_full", _A, lasts_s=0.3) for at in range(2, 18, 2)
     ]
@@ -254,7 +255,7 @@ def _watermark_held_back(random: Random) -> Plan:
     its request times out. Meanwhile consumers that fell behind catch up."""
     faults = [
         Fault(1.0, "cut_readers", lasts_s=random.uniform(1.8, 2.2)),
-        _link(2.0, "cut", _A, _C, 6.0),
+        link(2.0, "cut", _A, _C, 6.0),
     ]
     # With one request at a time and fast replication, only the fault leaves records uncommitted.
     writer = replace(_STEADY, idempotent=False, pause_s=0.15, kafka=True)
@@ -276,7 +277,7 @@ def _follower_behind_compaction(random: Random) -> Plan:
 
 def _compaction_before_truncation(random: Random) -> Plan:
     """A leader accepts newer values of keys that reach no follower, and truncates them later."""
-    faults = [_link(2.0, "cut", _A, follower, 2.5) for follower in (_B, _C)]
+    faults = [link(2.0, "cut", _A, follower, 2.5) for follower in (_B, _C)]
     faults.append(Fault(random.uniform(4.0, 4.4), "kill", _A, lasts_s=2.0))
     hasty = replace(_KEYED, acks="1", idempotent=False)
     return scene_plan(faults, _KEYED, hasty, kafka=True, compacted=True, lag_ms=10_000)

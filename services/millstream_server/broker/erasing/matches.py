@@ -62,9 +62,13 @@ async def find_matches(
 
     start_offset, epoch = _OFFSET_MAX, _EPOCH_MAX
     if not request.is_deleted:
+        # A deposed leader lacks the records that its successor has acknowledged with acks=1.
+        newest = (await replicas.context.cluster.read_barrier()).partition(*key)
+        if newest is None:
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic has just been deleted; retry")
         replicas.context.check_session()
         replica = replicas.find(*key)
-        # Until then, a follower with a longer tail could become the next leader.
+        replica.state.check_successors_reconciled(newest)
         replica.state.check_high_watermark_current()
         await collect(finder.in_log(replica, wanted))
         start_offset, epoch = replica.log.start_offset, replica.state.leader_epoch

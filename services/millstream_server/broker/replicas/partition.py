@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Outcome, WaitingAppends
-from millstream_server.broker.replicas.followers import Followers
+from millstream_server.broker.replicas.followers import NO_END, Followers
 from millstream_server.broker.replicas.in_sync import InSyncSet, high_watermark, may_join
 
 
@@ -420,6 +420,19 @@ class Partition:
                 Reason.OFFSET_NOT_AVAILABLE,
                 "the new leader's high watermark has not reached the start of its epoch yet",
             )
+
+    def check_successors_reconciled(self, newest: PartitionState) -> None:
+        """Raise ServiceError if a clean election could bring back records that this log lacks.
+        A follower reports only after it has truncated them (invariant 14, divergence)."""
+        if newest.leader_epoch != self.leader_epoch:
+            raise ServiceError(Reason.NOT_LEADER, "the leader has changed")
+        for node_id in (*newest.isr, *newest.elr):
+            if node_id != self.node_id and self.followers.ends.get(node_id, NO_END) == NO_END:
+                raise ServiceError(
+                    Reason.OFFSET_NOT_AVAILABLE,
+                    f"broker {node_id} can become the leader, and may have records that the "
+                    "current leader lacks; start or reconnect that broker, and retry",
+                )
 
     def _advance(self) -> list[Outcome]:
         own = self.counting_end_offset

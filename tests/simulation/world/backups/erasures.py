@@ -10,6 +10,7 @@ import grpc
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_metadata.image import Image
+from millstream_server.storage.model.log_key import LogKey
 from tests.simulation.world.backups.secrets import QUERY, secrets_in
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.clients import client_process
@@ -28,10 +29,15 @@ class Erasures:
         self._world = world
         self._strike = strike
         self._commands: list[asyncio.Task[None]] = []
-        # By plan id: the secrets that were acknowledged before its scan.
-        self._planned: dict[bytes, set[bytes]] = {}
+        # By plan id: the secrets that were acknowledged before its scan, and the number of unclean
+        # elections until then.
+        self._planned: dict[bytes, tuple[set[bytes], int]] = {}
         # The secrets of the complete erasures.
         self._erased: set[bytes] = set()
+        # For each unclean election: the secrets that it brought back into a log.
+        self._revived: list[set[bytes]] = []
+        # The secrets that each partition's last leader had when it left the partition leaderless.
+        self._led: dict[LogKey, set[bytes]] = {}
         self._crashes: list[Fault] = []
         self._last_error = ""
         world.decisions.observers.append(self._image_changed)
@@ -65,25 +71,48 @@ class Erasures:
             await asyncio.sleep(_RETRY_S)
 
     async def _plan_and_confirm(self, stub: ErasureServiceStub) -> None:
-        secrets = self._world.secrets.acknowledged()
+        secrets, elections = self._world.secrets.acknowledged(), len(self._revived)
         call = stub.PlanErasure(
             pb.PlanErasureRequest(topics=["*"], query=QUERY), timeout=_TIMEOUT_S
         )
         plan = [response async for response in call][-1].plan
         topics = sorted(plan.record_counts)
-        self._planned[plan.plan_id] = {one for one, topic in secrets.items() if topic in topics}
+        selected = {one for one, topic in secrets.items() if topic in topics}
+        self._planned[plan.plan_id] = selected, elections
         await stub.Erase(pb.EraseRequest(plan_id=plan.plan_id, topics=topics), timeout=_TIMEOUT_S)
 
     def _image_changed(self, before: Image, after: Image) -> None:
         world, old, new = self._world, _passes(before), _passes(after)
+        if world.secrets.topics:
+            self._note_elections(before, after)
         if self._crashes and new.items() - old.items():
             crash = self._crashes.pop(0)
             world.loop.call_in(0, self._strike, crash, context=contextvars.Context())
         if completed := old.keys() - new.keys():
             for plan_id in completed:
-                self._erased |= self._planned[plan_id]
+                secrets, elections = self._planned[plan_id]
+                self._erased |= secrets.difference(*self._revived[elections:])
                 world.count("erasures")
             world.decisions.found += self.violations()
+
+    def _note_elections(self, before: Image, after: Image) -> None:
+        """An erasure does not keep its query, so it cannot find the records that the leader lacked
+        and that an operator's unclean election brings back after the scan."""
+        for topic in after.topics.values():
+            for now in topic.partitions:
+                key = LogKey(topic.topic_id, now.number)
+                if (was := before.partition(*key)) is None or was.leader_id == now.leader_id:
+                    continue
+                if now.leader_id is None:
+                    self._led[key] = self._secrets_of(was.leader_id, key)
+                elif now.leader_id not in (*was.isr, *was.elr, *was.last_known_elr):
+                    revived = self._secrets_of(now.leader_id, key) - self._led.get(key, set())
+                    self._revived.append(revived & self._world.secrets.leader_only)
+
+    def _secrets_of(self, node_id: int, key: LogKey) -> set[bytes]:
+        (disk,) = (one.disk for one in self._world.brokers if one.node_id == node_id)
+        paths = (path for path in disk.paths() if f"/{key.folder_name}/" in path)
+        return {secret for path in paths for secret in secrets_in(path, disk.content(path))}
 
     def are_complete(self) -> bool:
         """Return True once all requested erasures are complete."""

@@ -11,11 +11,12 @@ from tests.simulation.world.archive.plans import (
     tiered,
 )
 from tests.simulation.world.plan import BackupPlan, Fault, Plan, WriterPlan
-from tests.simulation.world.scenes import scene_plan
+from tests.simulation.world.scenes import leads, link, scene_plan
 from tests.simulation.world.sealing.plans import SEALING_SCENES, sealed
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 
 _WRITER = WriterPlan(0, "all", idempotent=True, pause_s=0.1, bytes_max=300)
+_HASTY = replace(_WRITER, acks="1", idempotent=False)
 # Parts of the keys that a round writes, in order.
 _STAGES = (".chunk.zst", ".manifest.json", "/backups/points/", "/backups/published/")
 _KEPT = BackupPlan(interval_ms=1_000)
@@ -127,6 +128,28 @@ def _replica_added_in_erasure(random: Random) -> Plan:
     return _backed_up(scene_plan(faults, _WRITER, replicas=2))
 
 
+def _erasure_between_elections(random: Random) -> Plan:
+    """A acknowledges secrets that reach no follower. B leads when an erasure begins, and A leads
+    again before it has truncated them."""
+    a, b, c, writer = 0, 1, 2, 5
+    # While the writer is silent, B's high watermark reaches its log end offset.
+    faults = [link(1.0, "cut", writer, a, 1.1), *(link(2.0, "cut", a, to, 2.7) for to in (b, c))]
+    faults += [*leads(3.2, b), Fault(3.6, "erase"), *leads(random.uniform(4.1, 4.4), a)]
+    return _backed_up(scene_plan(faults, _HASTY, lag_ms=10_000))
+
+
+def _unclean_election_in_erasure(random: Random) -> Plan:
+    """A leader dies with secrets that no follower has, and an operator elects it after the scan."""
+    faults = [
+        *(link(2.0, "cut", 0, follower, 2.0) for follower in (1, 2)),
+        Fault(3.0, "kill", 0, lasts_s=9.0),
+        Fault(random.uniform(7, 8), "erase"),
+        *[Fault(10.0, "kill", 0, lasts_s=7.0)] * 2,
+        Fault(15.0, "elect_unclean", lasts_s=3.0),
+    ]
+    return _backed_up(scene_plan(faults, _HASTY, lag_ms=10_000))
+
+
 BACKUP_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -138,5 +161,7 @@ BACKUP_SCENES: dict[str, Callable[[Random], Plan]] = {
         _compaction_between_backups,
         _erasure_in_transactions,
         _replica_added_in_erasure,
+        _erasure_between_elections,
+        _unclean_election_in_erasure,
     )
 }

@@ -28,6 +28,8 @@ class Secrets:
     def __init__(self) -> None:
         # The names of the topics that receive secrets.
         self.topics: set[str] = set()
+        # The values that were acknowledged with acks=1.
+        self.leader_only: set[bytes] = set()
         self._count = 0
         self._sent: list[tuple[str, bytes, Callable[[], bool]]] = []
 

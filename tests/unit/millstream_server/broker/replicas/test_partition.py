@@ -377,3 +377,24 @@ def test_rule_11_a_repeat_fails_with_the_leadership_that_accepted_it() -> None:
     assert not partition.await_ack(waiter(10))
     outcomes = partition.follow(replace(THREE, leader_id=2, leader_epoch=6, partition_epoch=8))
     assert refused(outcomes) == ["NOT_LEADER", "NOT_LEADER"]
+
+
+@pytest.mark.parametrize(
+    "state", [replace(THREE, isr=(1, 2)), replace(THREE, isr=(1,), elr=(2,))], ids=["isr", "elr"]
+)
+def test_successors_are_reconciled_once_every_electable_replica_has_reported(
+    state: PartitionState,
+) -> None:
+    partition = leading(state)
+    with pytest.raises(ServiceError, match="broker 2 can become the leader"):
+        partition.check_successors_reconciled(state)
+    report(partition, 2, 5, 0, 0)
+    partition.check_successors_reconciled(state)
+
+
+def test_reports_of_a_superseded_epoch_do_not_reconcile_successors() -> None:
+    partition = leading(THREE)
+    for node_id in (2, 3):
+        report(partition, node_id, 5, 10, 10)
+    with pytest.raises(ServiceError, match="NOT_LEADER"):
+        partition.check_successors_reconciled(replace(THREE, leader_epoch=7))
