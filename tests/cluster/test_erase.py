@@ -12,6 +12,7 @@ from millstream.testing import Cluster
 from millstream_server.broker.erasing import matches
 from millstream_server.broker.erasing.confirming import Plans
 from millstream_server.cli.main import main
+from millstream_server.storage.log.segments import DELETED_SUFFIX
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.stored_text import files_with
 from tests.tiered_topics import TieredTopic, archive_settings
@@ -149,6 +150,24 @@ def test_a_replica_that_was_down_is_named_and_erases_when_it_returns(tmp_path, r
         cluster.restart(cluster.kill_leader("app"))
         cluster.restart(down)
         wait_until(lambda: "complete" in run(cluster, "erase", "status"), pause_s=0.2)
+        assert files_with(SECRET, tmp_path) == []
+        assert consumed(cluster, "app") == kept
+
+
+def test_an_erasure_covers_replicas_that_were_reassigned_away(tmp_path, run):
+    with (
+        Cluster(3, folder=tmp_path, log_seal_niceness=0) as cluster,
+        Admin(client(cluster)) as admin,
+    ):
+        admin.create_topics([NewTopic("app", 1)])
+        write(cluster, "app")
+        kept, leader = without_secret(consumed(cluster, "app")), cluster.leader("app")
+        cluster.stop(down := leader % 3 + 1)
+        run(cluster, "partition", "reassign", "app:0", "--to", str(leader), "--yes")
+        wait_until(lambda: any(tmp_path.rglob(f"*{DELETED_SUFFIX}*")), pause_s=0.2)
+        cluster.restart(down)
+        assert len(files_with(SECRET, tmp_path)) == 3
+        run(cluster, "erase", "app", SECRET, "--yes", "--wait", "50s")
         assert files_with(SECRET, tmp_path) == []
         assert consumed(cluster, "app") == kept
 

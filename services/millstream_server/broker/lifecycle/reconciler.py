@@ -7,8 +7,8 @@ All brokers use the same order, so a partition's leader and followers are ready 
 time. This matters because writes wait for all of them.
 
 Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
-broker has seen the deletion itself, and it then stays on the disk for a while, or if an erasure
-names its topic.
+broker has seen the deletion or the reassignment itself, and it then stays on the disk for a while,
+or if an erasure names its topic.
 """
 
 import asyncio
@@ -74,6 +74,8 @@ class Reconciler:
         self._damage_met: dict[_Key, int] = {}
         # Partitions whose local log the image has listed as corrupt, until the log is repaired.
         self._damage_known: dict[_Key, None] = {}
+        # Former replicas whose logs remain, each with the last leader epoch in which it was served.
+        self._unassigned: dict[_Key, int] = {}
         # Work to retry. ``_failed`` has the partitions that failed unexpectedly, or could not open
         # their log or begin an epoch, for example on a full disk. ``_undeleted`` has the deleted
         # topics whose logs could not be set aside.
@@ -226,11 +228,13 @@ class Reconciler:
         replica = self._replicas.by_key.get(key)
         if topic is None or state is None or self._node_id not in state.replicas:
             if replica is not None:
+                self._unassigned[key] = replica.state.leader_epoch
                 self._drop(replica)
             # Before the registration, the image may be older than the log.
-            if key[0] in self._erased_topic_ids() and self._registered():
-                await run_job(self._upkeep, partial(self._context.directory.set_aside_log, *key))
+            if self._registered() and (key[0] in self._erased_topic_ids() or self._has_moved(key)):
+                await self._delete_unassigned(key)
             return
+        self._unassigned.pop(key, None)
         if self._context.disk.offline is not None or not self._registered():
             if replica is not None and state.leader_id != self._node_id:
                 self._follow(replica, state)
@@ -260,6 +264,22 @@ class Reconciler:
             await self._lead(replica, state)
         else:
             self._follow(replica, state)
+
+    def _has_moved(self, key: _Key) -> bool:
+        """Return True if other brokers serve a former replica's partition in a later leader epoch.
+
+        Within one epoch, as after a cancelled reassignment, the replica could be assigned again and
+        join the ISR on the basis of its earlier fetches.
+        """
+        state, served_epoch = self.image.partition(*key), self._unassigned.get(key)
+        if state is None or served_epoch is None or state.leader_id is None:
+            return False
+        return state.leader_epoch > served_epoch and len(state.isr) >= state.min_isr
+
+    async def _delete_unassigned(self, key: _Key) -> None:
+        if await run_job(self._upkeep, partial(self._context.directory.set_aside_log, *key)):
+            _log.info("log of a former replica moved to the trash", **self._log_fields(key))
+        self._unassigned.pop(key, None)
 
     def _awaits_seed(self, topic: TopicState, state: PartitionState) -> bool:
         """Begin to restore a replica that has a restore source. Return True if its log cannot be
@@ -506,6 +526,7 @@ class Reconciler:
         known = self._undeleted.pop(topic.topic_id, None) is not None
         for number in range(len(topic.partitions)):
             key = (topic.topic_id, number)
+            self._unassigned.pop(key, None)
             replica = self._replicas.by_key.get(key)
             if replica is not None:
                 self._drop(replica)

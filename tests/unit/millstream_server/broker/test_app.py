@@ -168,6 +168,20 @@ async def test_a_topic_of_limited_size_is_held_to_it_while_it_is_written(
     assert (await append(node, topic_id)).base_offset == 20
 
 
+@pytest.mark.parametrize("doubt", [{"leader_epoch": 0}, {"leader_id": None}, {"min_isr": 2}])
+async def test_a_reassigned_log_is_deleted_only_once_other_brokers_serve_a_later_epoch(
+    broker: BrokerNode, metadata: FakeMetadata, doubt: dict
+) -> None:
+    key = await broker.lead("logs"), 0
+    moved = {"replicas": (8, 9), "isr": (8,), "leader_id": 8, "leader_epoch": 5, "min_isr": 1}
+    metadata.change_partition("logs", 0, **moved | doubt)
+    await until(lambda: key not in broker.app.replicas.by_key)
+    await broker.lead("later")  # The broker has now applied the earlier change.
+    assert key in broker.app.directory.logs
+    metadata.change_partition("logs", 0, **moved)
+    await until(lambda: key not in broker.app.directory.logs)
+
+
 async def test_data_is_kept_when_a_snapshot_lacks_the_topic(
     broker: BrokerNode, metadata: FakeMetadata
 ) -> None:
