@@ -52,20 +52,22 @@ class LogScan:
     batches: list[StoredBatch] = field(default_factory=list)
     headers: list[BatchHeader] = field(default_factory=list)
     generation: int = -1
+    _log: Any = None
     _file: str = ""
     _position: int = 0
     _end_offset: int = 0
 
     def take(self, disk: MemoryFiles, log: Any) -> list[StoredBatch]:
         """Return the batches that were written since the previous call. The scan begins again if
-        the log was truncated, or if the file at its position was trimmed or deleted."""
+        the log was truncated or recreated, or if the file at its position is gone."""
         is_gone = self._file and f"{log.path}/{self._file}" not in disk.paths()
         if (
             is_gone
+            or log is not self._log
             or log.generation != self.generation
             or log.written_end_offset < self._end_offset
         ):
-            self.__init__(generation=log.generation)  # type: ignore[misc]
+            self.__init__(generation=log.generation, _log=log)  # type: ignore[misc]
         if log.written_end_offset == self._end_offset:
             return []
         begin = len(self.batches)
