@@ -1,8 +1,8 @@
 """Compares a producer's latency during a backup with its latency just before.
 
 The backlog is in a topic that is not sealed, so the backup must read and compress all of it. As a
-control, ``tar`` compresses the same lines without the node. It shows how much any such work delays a
-producer on this machine.
+control, ``tar`` compresses the same lines without the node. It shows how much any such work delays
+a producer on this machine.
 """
 
 import asyncio
@@ -13,9 +13,9 @@ from collections.abc import Callable
 from functools import partial
 
 from millstream import AsyncProducer
+from tools.benchmarks.archive.commands import millstream, run
 from tools.benchmarks.archive.reads import load
 from tools.benchmarks.archive.servers import Servers, create_topic, in_own_process
-from tools.benchmarks.backup.commands import millstream, run
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.latency import RATE, send_paced
 from tools.benchmarks.search.lines import Lines, count_in

@@ -5,9 +5,9 @@ import time
 from collections import defaultdict
 from functools import partial
 
+from tools.benchmarks.archive.commands import millstream
 from tools.benchmarks.archive.reads import load
 from tools.benchmarks.archive.servers import Servers, create_topic, in_own_process
-from tools.benchmarks.backup.commands import millstream
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import count_in
 from tools.benchmarks.search.nodes import wait_for_sealing
