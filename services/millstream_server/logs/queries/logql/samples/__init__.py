@@ -1,0 +1,1 @@
+"""Range aggregations, which turn the lines of a log query into series."""

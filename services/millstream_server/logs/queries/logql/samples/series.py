@@ -1,0 +1,7 @@
+"""The result of a metric expression."""
+
+#: Pairs of a name and a value that is not empty, sorted by name.
+Labels = tuple[tuple[str, str], ...]
+#: For each series, its value at each time in nanoseconds, in the order of time. A step without a
+#: sample has no entry, and no series is empty.
+Matrix = dict[Labels, dict[int, float]]
