@@ -1,0 +1,1 @@
+"""The syntax of LogQL: its tree, parser and printer."""
