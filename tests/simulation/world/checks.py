@@ -360,8 +360,13 @@ class Invariants:
         self._compared[name, key] = done
 
     def _look_at_sealed_log(self, machine: BrokerMachine, key: LogKey, replica: Any) -> None:
+        deleted_below = self.start_offsets.get((replica.state.topic, key[1]), 0)
         for name, text in self.sealed_logs.violations(
-            machine, replica, self._watermarks.get(key, 0), is_excused=key in self.excused
+            machine,
+            replica,
+            deleted_below,
+            self._watermarks.get(key, 0),
+            is_excused=key in self.excused,
         ):
             raise Violation(name, f"{machine.host} {replica.state.topic}-{key[1]}: {text}")
         self._look_at_compacted_log(machine, replica)

@@ -55,18 +55,25 @@ class SealedLogs:
         return all(is_secret(entry.value) for entry in known if entry)
 
     def violations(
-        self, machine: BrokerMachine, replica: Any, highest_watermark: int, *, is_excused: bool
+        self,
+        machine: BrokerMachine,
+        replica: Any,
+        deleted_below: int,
+        highest_watermark: int,
+        *,
+        is_excused: bool,
     ) -> Iterator[tuple[str, str]]:
         """Yield the name and the description of each violation."""
         log = replica.log
         names = machine.disk.list_directory(log.path)
-        expected = log.local_start_offset
+        # A follower may copy a trimmed batch before it learns the new log start offset.
+        expected = start = max(log.local_start_offset, deleted_below)
         if expected >= log.written_end_offset:
             return
         try:
             for name in segments_in_use(names):
                 for entry in self._entries(machine, log.path, name, names):
-                    if entry.offset < log.local_start_offset:
+                    if entry.offset < start:
                         continue
                     if not self._are_erased(log, expected, entry.offset):
                         yield "offsets-not-dense", f"{name} has {entry.offset}, not {expected}"
