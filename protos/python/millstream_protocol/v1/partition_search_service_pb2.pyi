@@ -240,6 +240,9 @@ class SearchSpanRequest(_message.Message):
     STANDING_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     FOR_ERASURE_FIELD_NUMBER: _builtins.int
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    STREAMS_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -251,7 +254,7 @@ class SearchSpanRequest(_message.Message):
     end_offset: _builtins.int
     """The offset after the last one."""
     query: _builtins.str
-    """As in `SearchRequest`."""
+    """As in `SearchRequest`, or the plan of a LogQL query, which needs `scan_version` 2."""
     since_ms: _builtins.int
     """The earliest timestamp (inclusive), milliseconds since 1970 UTC."""
     until_ms: _builtins.int
@@ -284,6 +287,10 @@ class SearchSpanRequest(_message.Message):
     """Alerts wait for this scan, so it must not queue behind searches."""
     for_erasure: _builtins.bool
     """Return the offsets of all matches, and only the first `hits_max` as hits. Aborted batches count, unless they are in an outline."""
+    samples: _builtins.bytes
+    """Aggregate the hits for a LogQL metric query, as this MessagePack describes."""
+    streams: _builtins.bytes
+    """List the streams of the hits, as this MessagePack describes."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -311,6 +318,10 @@ class SearchSpanRequest(_message.Message):
     @_builtins.property
     def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingCount]:
         """Count the chunk for these queries instead of `query`, from its end to its start."""
+
+    @_builtins.property
+    def entries(self) -> Global___EntryTimes:
+        """Return each hit of a LogQL query as an `Entry` in MessagePack, in place of its value, and sort by the entry's time."""
 
     def __init__(
         self,
@@ -344,10 +355,13 @@ class SearchSpanRequest(_message.Message):
         standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
         is_urgent: _builtins.bool = ...,
         for_erasure: _builtins.bool = ...,
+        entries: Global___EntryTimes | None = ...,
+        samples: _builtins.bytes = ...,
+        streams: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "entries", b"entries", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "entries", b"entries", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "samples", b"samples", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -359,6 +373,32 @@ class SearchSpanRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__until_ms) -> _WhichOneofReturnType__until_ms | None: ...
 
 Global___SearchSpanRequest: _TypeAlias = SearchSpanRequest  # noqa: Y015
+
+@_typing.final
+class EntryTimes(_message.Message):
+    """Narrows the time range of a search within its first and its last millisecond."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_NANOS_FIELD_NUMBER: _builtins.int
+    END_NANOS_FIELD_NUMBER: _builtins.int
+    start_nanos: _builtins.int
+    """The nanoseconds by which the range begins after `since_ms`."""
+    end_nanos: _builtins.int
+    """The nanoseconds by which the range ends before `until_ms`."""
+    def __init__(
+        self,
+        *,
+        start_nanos: _builtins.int = ...,
+        end_nanos: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_nanos", b"end_nanos", "start_nanos", b"start_nanos"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EntryTimes: _TypeAlias = EntryTimes  # noqa: Y015
 
 @_typing.final
 class ProbeResults(_message.Message):
@@ -472,6 +512,8 @@ class SearchSpanResponse(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     MATCHED_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    STREAMS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -488,6 +530,10 @@ class SearchSpanResponse(_message.Message):
     """The scan passed a record to its collector."""
     archive_failure: _builtins.str
     """Why the leader cannot read its archive at present. If set, nothing was scanned, and a later attempt may succeed."""
+    samples: _builtins.bytes
+    """The result for `SearchSpanRequest.samples`, in MessagePack."""
+    streams: _builtins.bytes
+    """The result for `SearchSpanRequest.streams`, in MessagePack."""
     @_builtins.property
     def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """The hits in the scanned part, sorted."""
@@ -565,10 +611,12 @@ class SearchSpanResponse(_message.Message):
         fields: Global___ScannedFields | None = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
         matched: _abc.Iterable[Global___MatchedRun] | None = ...,
+        samples: _builtins.bytes = ...,
+        streams: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,15 @@
+"""The caller of a LogQL query, and the searches that run it."""
+
+from typing import NamedTuple
+
+from millstream_server.logs.queries.service import Searches
+from millstream_server.runtime.rpc.callers import Caller
+
+
+class QueryContext(NamedTuple):
+    """One request, which ``searches`` has admitted."""
+
+    searches: Searches
+    caller: Caller
+    #: If there are any, the query covers only the topic ``logs.NAME`` of each tenant.
+    tenants: tuple[str, ...] = ()

@@ -1,0 +1,1 @@
+"""Runs LogQL queries that return lines."""
