@@ -31,6 +31,8 @@ ZERO_IDS = {"trace_id": "0" * 32, "span_id": "0" * 16}
 _HEADERS = "headers."
 #: Collectors set these headers. A line's own field of such a name replaces the header in counts.
 SOURCE_HEADERS = ("service", "host", "file")
+#: Marks a line that was pushed through Loki's API. ``streams`` defines its value.
+STREAM_HEADER = "__stream__"
 _KEY = "key"
 _TOPIC = "@topic"
 _EXCEPTION = "exception"
@@ -147,7 +149,7 @@ class Line:
         else:
             yield self.text
         for name, value in self.headers:
-            if value and name not in SOURCE_HEADERS:
+            if value and name not in SOURCE_HEADERS and name != STREAM_HEADER:
                 yield _decoded(value)
         if _hides_values(self.free_text):
             yield from _values([layer.fields for layer in self.layers if layer is not self.json])
@@ -160,7 +162,7 @@ class Line:
 
     def names(self) -> set[str]:
         """Return the names under which a query finds the line's fields, except very long ones."""
-        names = {name for name, _ in self.headers}
+        names = {name for name, _ in self.headers if name != STREAM_HEADER}
         pending = [("", layer.fields) for layer in self.layers]
         pending.append(("", self.pairs()[0]))
         while pending:
@@ -187,9 +189,10 @@ class Field:
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
         self.header_names = {name.removeprefix(_HEADERS) for name in self.names}
+        self.header_names.discard(STREAM_HEADER)
         if name == _EXCEPTION:
             self.header_names.remove(STACK_KEY)
-        self._headers_beside_value = (name.removeprefix(_HEADERS),)
+        self._headers_beside_value = self.header_names & {name.removeprefix(_HEADERS)}
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
     @property

@@ -11,6 +11,7 @@ from millstream_server.logs.line.fields import Fields, Line
 from millstream_server.logs.line.formats.json_object import gathered
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON, KEYED_ROWS, MESSAGE
+from millstream_server.logs.line.streams import without_mark
 from millstream_server.logs.queries.fields.tallying.members import (
     NAME_LENGTH_MAX,
     Member,
@@ -109,7 +110,7 @@ def _in_keys(keys: list[Any]) -> Iterator[Member]:
 
 
 def _in_headers(column: list[Any]) -> Iterator[Member]:
-    lists = list(map(tuple, column))
+    lists = [tuple(without_mark(headers)) for headers in column]
     objects = {
         headers: gathered((name, _text(value)) for name, value in headers if value is not None)
         for headers in set(lists)

@@ -1,0 +1,252 @@
+"""A line as Loki's API sees it: its labels, its structured metadata and its time. No I/O.
+
+The headers of a pushed line are, in this order:
+
+1. its labels;
+2. ``service`` and ``level`` for Millstream's own search, if the labels have other names for them;
+3. its structured metadata;
+4. ``STREAM_HEADER``, whose value ``3,1,250000`` has the number of headers in the first two parts,
+   and the nanoseconds after the record's timestamp.
+
+Any producer can write these headers. A record whose last header does not fit was not pushed.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+from typing import Any, TypeVar
+from zlib import crc32
+
+from millstream_server.logs.line.fields import STREAM_HEADER, Field, Line, without_surrogates
+from millstream_server.logs.line.fine_time import NANOS_PER_MS, nanos_of
+from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
+
+Headers = Sequence[tuple[str, bytes | None]]
+Labels = dict[str, str]
+#: An offset, or an array of offsets.
+_Offsets = TypeVar("_Offsets", bound=Any)
+
+TOPIC, SERVICE_NAME, HOST, DETECTED_LEVEL = "topic", "service_name", "host", "detected_level"
+EXPORTED_TOPIC = "exported_topic"
+UNKNOWN_SERVICE, UNKNOWN_LEVEL = "unknown_service", "unknown"
+#: The suffix for a name that a label already has.
+EXTRACTED = "_extracted"
+#: The labels that come from a field of the line, unless they were pushed.
+DERIVED_FROM = {SERVICE_NAME: Field("service"), HOST: Field("host"), DETECTED_LEVEL: LEVEL}
+
+#: Tables of cells have fields with these prefixes, which no stored column can have.
+LABEL_PREFIX, LABEL_OR_METADATA_PREFIX = "\0label:", "\0label or metadata:"
+#: In a table of cells, this field exists for the pushed lines.
+PUSHED_FIELD = "\0pushed"
+
+_SERVICE_LABELS = (
+    SERVICE_NAME,
+    "service",
+    "app",
+    "application",
+    "name",
+    "app_kubernetes_io_name",
+    "container",
+    "container_name",
+    "component",
+    "workload",
+    "job",
+)
+_LEVEL_SPELLINGS = {
+    "success": "info",
+    "notice": "info",
+    "warning": "warn",
+    "alert": "critical",
+    "emergency": "fatal",
+}
+_DERIVED_LENGTH_MAX = 2048
+_MARK = re.compile(rb"([0-9]{1,6}),([0-9]),([0-9]{1,6})")
+_NOT_IN_NAMES = re.compile("[^a-zA-Z0-9_]")
+
+
+class PushedStream:
+    """Builds the headers for the lines of one pushed stream."""
+
+    def __init__(self, labels: Mapping[str, str]) -> None:
+        self._labels = labels = {name: value for name, value in sorted(labels.items()) if value}
+        added = {}
+        if "service" not in labels and (service := _service_in(labels)):
+            added["service"] = service
+        level = labels.get(DETECTED_LEVEL, UNKNOWN_LEVEL)
+        if level != UNKNOWN_LEVEL and LEVEL.header_names.isdisjoint(labels):
+            added[LEVEL.name] = level
+        self._shared = _encoded((labels | added).items())
+        self._mark = b"%d,%d,%%d" % (len(labels), len(added))
+
+    def headers(self, nanos: int, metadata: Iterable[tuple[str, str]] = ()) -> Headers:
+        """Return the headers of a line whose time is ``nanos`` after its record's timestamp."""
+        if not metadata:
+            return (*self._shared, (STREAM_HEADER, self._mark % nanos))
+        pairs = dict(metadata)
+        # Loki keeps the level as metadata, so lines that were exported from it have it there.
+        if DETECTED_LEVEL not in self._labels and (level := pairs.pop(DETECTED_LEVEL, "")):
+            stream = PushedStream(self._labels | {DETECTED_LEVEL: level})
+            return stream.headers(nanos, pairs.items())
+        return (*self._shared, *_encoded(pairs.items()), (STREAM_HEADER, self._mark % nanos))
+
+
+def split_headers(headers: Headers) -> tuple[Headers | None, Headers]:
+    """Return the headers that are labels, or None if the line was not pushed, and those that are
+    structured metadata."""
+    if (mark := _mark_in(headers)) is None:
+        return None, headers
+    return headers[: mark[0]], headers[mark[1] : -1]
+
+
+def without_mark(headers: Headers) -> Headers:
+    """Return the headers without the reserved one, which differs in every pushed line."""
+    return headers[:-1] if headers and headers[-1][0] == STREAM_HEADER else headers
+
+
+def pushed_labels(label_headers: Headers) -> Labels:
+    """Return the labels that the first result of ``split_headers`` determines."""
+    labels = named_values(label_headers)
+    if TOPIC in labels:
+        name = EXPORTED_TOPIC
+        while name in labels:
+            name = f"exported_{name}"
+        labels[name] = labels.pop(TOPIC)
+    if service := _service_in(labels):
+        labels[SERVICE_NAME] = service
+    return labels
+
+
+def stream_labels(line: Line) -> Labels:
+    """Return all labels of a line. None of them is empty."""
+    labels = pushed_labels(split_headers(line.headers)[0] or ())
+    labels[TOPIC] = line.topic
+    for name in DERIVED_FROM:
+        if name not in labels and (value := derived_label(line, name)):
+            labels[name] = value
+    return labels
+
+
+def stream_label(line: Line, name: str) -> str:
+    """Return one label of a line, or an empty text. This parses less than ``stream_labels``."""
+    if name == TOPIC:
+        return line.topic
+    if (pushed := split_headers(line.headers)[0]) and (value := pushed_labels(pushed).get(name)):
+        return value
+    return derived_label(line, name) if name in DERIVED_FROM else ""
+
+
+def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
+    """Return the metadata of a line with these labels, except pairs that repeat a label."""
+    return {
+        name + EXTRACTED if name in labels else name: value
+        for name, value in named_values(split_headers(headers)[1]).items()
+        if labels.get(name) != value
+    }
+
+
+def label_field(name: str, *, or_metadata: bool = False) -> str:
+    """Return the field under which tables of cells have a label. They do not know ``topic``."""
+    return (LABEL_OR_METADATA_PREFIX if or_metadata else LABEL_PREFIX) + name
+
+
+def derived_label(line: Line, name: str) -> str:
+    """Return one of ``DERIVED_FROM`` as the line's fields determine it."""
+    field = DERIVED_FROM[name]
+    if field is LEVEL:
+        return level_label(line_rank(line, LEVEL)[0], _level_texts(line))
+    texts = field.shown_texts(line)
+    if len(texts) > 1:  # A pair in a sentence does not override a header.
+        texts = [text for text, _ in field.locate_in_envelope(line) if text in texts] or texts
+    return source_label(name, texts[0] if texts else None)
+
+
+def level_label(rank: int | None, texts: Iterable[str]) -> str:
+    """Return ``detected_level``, given the rank and the texts of the field ``level``."""
+    name = UNKNOWN_LEVEL if rank is None else LEVELS[rank][0]
+    if name == "critical" and any(text.lower() in ("fatal", "fata", "ftl") for text in texts):
+        return "fatal"
+    return _LEVEL_SPELLINGS.get(name, name)
+
+
+def source_label(name: str, text: str | None) -> str:
+    """Return ``service_name`` or ``host``, given the value of its field."""
+    if not text or text == "null":
+        return UNKNOWN_SERVICE if name == SERVICE_NAME else ""
+    return without_surrogates(str(text)[:_DERIVED_LENGTH_MAX])
+
+
+def named_values(headers: Headers) -> Labels:
+    """Return the headers that have a value, under names that LogQL can spell."""
+    return {
+        sanitized(name): value.decode("utf-8", "replace")
+        for name, value in headers
+        if value and name != STREAM_HEADER
+    }
+
+
+def sanitized(name: str) -> str:
+    """Return a name with only letters, digits and underscores, and no digit at its start."""
+    if name.isascii() and name.isidentifier():
+        return name
+    name = _NOT_IN_NAMES.sub("_", name)
+    return name if name.isidentifier() else f"_{name}"
+
+
+def pushed_nanos(headers: Headers) -> int | None:
+    """Return the nanoseconds after the record's timestamp, or None if the line was not pushed."""
+    return None if (mark := _mark_in(headers)) is None else mark[2]
+
+
+def record_nanos(value: bytes | None, headers: Headers, timestamp_ms: int) -> int:
+    """Return the nanoseconds by which Millstream's own search sorts a line."""
+    pushed = pushed_nanos(headers)
+    return nanos_of(value, timestamp_ms) if pushed is None else pushed
+
+
+def loki_nanos(
+    value: bytes | None, headers: Headers, timestamp_ms: int, place: tuple[str, int, int]
+) -> int:
+    """Return the nanoseconds of a line's time in Loki's API, given its topic, partition and offset.
+    Only a pushed line can have zero."""
+    pushed = pushed_nanos(headers)
+    return (nanos_of(value, timestamp_ms) or derived_nanos(*place)) if pushed is None else pushed
+
+
+def derived_nanos(topic: str, partition: int, offset: _Offsets) -> _Offsets:
+    """Return a number from 1 to 999,999. It rises with the offset, and wraps after the largest."""
+    nanos: _Offsets = (offset + _shift(topic, partition)) % (NANOS_PER_MS - 1) + 1
+    return nanos
+
+
+@lru_cache(maxsize=256)
+def _shift(topic: str, partition: int) -> int:
+    """Spread partitions by the golden ratio, because they often have similar offsets. The result
+    is in the lower half, so that a small log never wraps."""
+    return (crc32(topic.encode()) + partition * 309_017) % (NANOS_PER_MS // 2)
+
+
+def _mark_in(headers: Headers) -> tuple[int, int, int] | None:
+    """Return where the labels end, where the metadata begins, and the nanoseconds."""
+    if not headers or headers[-1][0] != STREAM_HEADER:
+        return None
+    if not (found := _MARK.fullmatch(headers[-1][1] or b"")):
+        return None
+    labels, added, nanos = map(int, found.groups())
+    return (labels, labels + added, nanos) if labels + added < len(headers) else None
+
+
+def _level_texts(line: Line) -> Iterable[str]:
+    """Look the texts up only when they are needed, which few levels do."""
+    yield from LEVEL.texts(line)
+
+
+def _service_in(labels: Mapping[str, str]) -> str | None:
+    return next(filter(None, map(labels.get, _SERVICE_LABELS)), None)
+
+
+def _encoded(pairs: Iterable[tuple[str, str]]) -> Headers:
+    return [
+        (without_surrogates(name), value.encode("utf-8", "replace"))
+        for name, value in pairs
+        if value
+    ]
