@@ -1,0 +1,1 @@
+"""Evaluates metric queries by combining the series of their range aggregations."""
