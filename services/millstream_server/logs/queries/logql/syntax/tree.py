@@ -32,6 +32,8 @@ RangeFunction = Literal[
 VectorFunction = Literal[
     "sum", "avg", "min", "max", "count", "stddev", "stdvar", "topk", "bottomk", "sort", "sort_desc"
 ]
+BARE_STAGES = ("json", "logfmt", "unpack", "decolorize")
+"""The stages that need no argument, so that a line filter can follow their keyword."""
 
 
 class Matcher(msgspec.Struct, frozen=True):

@@ -20,6 +20,7 @@ DURATION_UNITS = {
     "\N{GREEK SMALL LETTER MU}s": 1000,
     "ns": 1,
 }
+_DURATION_NS_MAX = 292 * DURATION_UNITS["y"]  # fits in 64 bits
 _DECIMAL = r"(?:[0-9]{1,30}(?:\.[0-9]{0,30})?|\.[0-9]{1,30})"
 _DURATION_PART = re.compile(f"({_DECIMAL})({'|'.join(reversed(DURATION_UNITS))})")
 _DURATION = re.compile(f"[+-]?(?:0|(?:{_DURATION_PART.pattern}){{1,11}})")
@@ -32,7 +33,7 @@ def parse_duration_ns(text: str) -> int | None:
         return None
     parts = _DURATION_PART.findall(text)
     total = sum(_scaled(digits, DURATION_UNITS[unit]) for digits, unit in parts)
-    if total >= 2**63:
+    if total > _DURATION_NS_MAX:
         return None
     return -total if text[0] == "-" else total
 
@@ -45,7 +46,7 @@ def parse_bytes(text: str) -> int | None:
     digits, prefix, is_binary = found.groups()
     power = "kmgtpe".index(prefix.lower()) + 1 if prefix else 0
     size = _scaled(digits, (1024 if is_binary else 1000) ** power)
-    return size if size < 2**64 else None
+    return size if size <= 2**64 else None
 
 
 def parse_number(text: str) -> float | None:
