@@ -32,6 +32,7 @@ from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
 from millstream_server.coordinator.serving.transaction_commits import PENDING_OFFSETS_SERVICE
 from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
 from millstream_server.logs.ingestion.text.receiver import LINE_SERVICE
+from millstream_server.logs.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
 from millstream_server.security.serving.servicer import SECURITY_SERVICE
@@ -43,6 +44,7 @@ PUBLIC_SERVICES = (
     ERASURE_SERVICE,
     GROUP_SERVICE,
     LINE_SERVICE,
+    LOKI_QUERY_SERVICE,
     METADATA_SERVICE,
     MONITORING_SERVICE,
     RESTORE_SERVICE,

@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 from millstream_protocol.errors import Reason, ServiceError
@@ -28,6 +29,7 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.logs.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
 from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.access import (
@@ -87,6 +89,7 @@ class BrokerServicer:
         """Add the services to a table of calls."""
         table.add(BROKER_SERVICE, self, self._counters)
         table.add(SEARCH_SERVICE, self, self._counters)
+        table.add(LOKI_QUERY_SERVICE, self, self._counters)
         table.add(PARTITION_SEARCH_SERVICE, self._searches.partitions)
 
     def end_streams(self) -> None:
@@ -135,6 +138,14 @@ class BrokerServicer:
         from millstream_server.logs.queries.patterns.call import list_patterns
 
         return self._search_stream(list_patterns(self._searches, request, caller))
+
+    def query_loki(
+        self, request: QueryLokiRequest, caller: Caller
+    ) -> AsyncIterator[QueryLokiResponse]:
+        """Yield the response to a request of Loki's query API."""
+        from millstream_server.logs.loki.call import query_loki
+
+        return self._search_stream(query_loki(self._searches, request, caller))
 
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""

@@ -154,7 +154,13 @@ class Node:
         for problem in security_warnings(self._config):
             _log.warning("check the security settings", problem=problem)
         self._jwts = self._load_jwts()
-        self._ports = Ports(self._config, self._certificates, self._metrics, self._budget)
+        self._ports = Ports(
+            self._config,
+            self._certificates,
+            self._metrics,
+            self._budget,
+            lambda: self._ready and self._broker is not None,
+        )
         self._server = self._bind(cluster_id, self._ports)
         identity = self._identity(cluster_id, self._ports)
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -12,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.image import NamedListener
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.logs.ingestion.text.receiver import TextReceiver
+from millstream_server.logs.loki import service as loki
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -29,6 +31,7 @@ from millstream_server.runtime.text.time_zones import zone_named
 from millstream_server.runtime.transport.listener import TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console
+from millstream_server.runtime.web.foreign_pages import reject_foreign_page
 from millstream_server.runtime.web.front import WebFront
 
 if TYPE_CHECKING:
@@ -98,7 +101,10 @@ class Ports:
         certificates: Certificates,
         metrics: CollectorRegistry,
         budget: TimeBudget,
+        is_ready: Callable[[], bool],
     ) -> None:
+        """``is_ready`` decides the response to ``GET /ready``."""
+        self._is_ready = is_ready
         self._config = config
         self._certificates = certificates
         self._metrics = metrics
@@ -151,6 +157,7 @@ class Ports:
             self._bind_syslog()
         self.lines.register(server.table)
         self.otlp.register(server.table)
+        loki.register_unserved(server.table)
         server.on_failed = self.otlp.note_failure
         if self.kafka:
             from millstream_server.kafka.port.server import KafkaMetrics
@@ -207,10 +214,16 @@ class Ports:
         config = self._config
         origins = settings.console_origins(config, listener)
         console = Console(origins) if config.serves_console else None
+        needs_login = listener.policy.authentication_mode == "required"
+        queries = loki.routes_of(
+            partial(reject_foreign_page, origins=origins, needs_login=needs_login),
+            self._is_ready,
+            self._refused.note_connection,
+        )
         return WebFront(
             config.cors_allowed_origins,
             self._refused.note_connection,
-            routes=[self.lines.route, *self.otlp.routes],
+            routes=[self.lines.route, *self.otlp.routes, *queries],
             console=console,
         )
 

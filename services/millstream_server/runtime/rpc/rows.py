@@ -86,6 +86,7 @@ class Row(Struct, frozen=True):
     #: Replaces the port's size limit of a request. A higher limit also needs ``parse``.
     request_bytes_max: int | None = None
     #: The path of an HTTP route that calls this method. The same login and size limit apply to it.
+    #: If it ends with a slash, it stands for all paths below it, and GET also calls the method.
     http_path: str = ""
 
     def audit_line(self, request: Any | None, caller: Caller, names: Names) -> AuditLine:

@@ -71,8 +71,7 @@ async def screen(
     if its method needs none. Other requests get the response that they would get anyway."""
     bytes_max = 0
     handler: Handler | None = None
-    if http_method == b"POST":
-        method = table.method_at(path.decode("latin-1"))
+    if (method := table.method_at(http_method, path.decode("latin-1"))) is not None:
         try:
             if await table.logs_in(callers, method, cast("Context", _Credentials(fields, peer))):
                 return None

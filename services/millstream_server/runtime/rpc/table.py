@@ -133,9 +133,15 @@ class CallTable:
             for limited in filter(None, (path, row.http_path)):
                 self.request_bytes_max[limited] = row.request_bytes_max
 
-    def method_at(self, path: str) -> str:
-        """Return the path of the gRPC method that a POST request to ``path`` calls."""
-        return self._methods_by_http_path.get(path.partition("?")[0], path)
+    def method_at(self, http_method: bytes, path: str) -> str | None:
+        """Return the path of the gRPC method that an HTTP request calls, if it may call one."""
+        exact = self._methods_by_http_path.get(path.partition("?")[0])
+        if exact and http_method == b"POST":
+            return exact
+        for prefix, method in self._methods_by_http_path.items():
+            if prefix.endswith("/") and path.startswith(prefix):
+                return method if http_method in (b"GET", b"POST") else None
+        return path if http_method == b"POST" else None
 
     def is_open(self, path: str) -> bool:
         """Return True if the method exists, and needs no login."""

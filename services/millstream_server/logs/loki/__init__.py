@@ -1,0 +1,1 @@
+"""The query routes of Loki's HTTP API."""

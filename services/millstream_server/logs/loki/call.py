@@ -1,0 +1,151 @@
+"""Runs one call of `QueryLoki` on the broker that received it."""
+
+import re
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from functools import partial
+from urllib.parse import unquote
+
+from msgspec.json import encode
+from msgspec.structs import asdict
+
+import millstream
+from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.loki import encoding
+from millstream_server.logs.loki.encoding import Parts
+from millstream_server.logs.loki.parameters import HOUR_NS, Parameters
+from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.errors import LogQLError
+from millstream_server.logs.queries.logql.lines.query import query_lines
+from millstream_server.logs.queries.logql.streams import lists
+from millstream_server.logs.queries.logql.syntax.tree import LogQuery
+from millstream_server.logs.queries.logql.vectors.evaluation import evaluate
+from millstream_server.logs.queries.service import Searches
+from millstream_server.runtime.rpc.callers import Caller
+
+_Handler = Callable[[QueryContext, Parameters], Awaitable[Parts]]
+
+_LABEL_VALUES = re.compile(r"label/([^/]{1,1024})/values")
+_LIST_LENGTH_NS = 6 * HOUR_NS
+_ALTERNATIVES = {
+    "delete": "delete lines with 'millstream erase'",
+    "rules": "use Grafana-managed alert rules or 'millstream alert'",
+    "loki": "remove the path from the client's URL",
+}
+_SERVED = "use push, query, query_range, labels, label/NAME/values, series, index/stats or tail"
+
+
+async def query_loki(
+    searches: Searches, request: QueryLokiRequest, caller: Caller
+) -> AsyncGenerator[QueryLokiResponse, None]:
+    """Yield the parts of the response. Raises ServiceError."""
+    try:
+        with searches.admitted() as shared:
+            # The end of this millisecond, so that a new line is not in the future.
+            now_ns = (shared.clock.wall_ms() + 1) * 10**6
+            parameters = Parameters(
+                request.parameters, now_ns, categorized=request.categorize_labels
+            )
+            context = QueryContext(searches, caller, _tenants_of(request.tenants))
+            if request.route == "tail":
+                from millstream_server.logs.loki.tail import tail_messages
+
+                chunks = tail_messages(context, parameters)
+            else:
+                chunks = encoding.chunks(await _handler_of(request.route)(context, parameters))
+            async with aclosing(chunks):
+                async for chunk in chunks:
+                    yield QueryLokiResponse(json=chunk)
+    except LogQLError as error:
+        raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
+
+
+def _tenants_of(header: str) -> tuple[str, ...]:
+    return tuple(name for name in map(str.strip, header.split("|")) if name not in ("", "fake"))
+
+
+def _handler_of(route: str) -> _Handler:
+    if found := _LABEL_VALUES.fullmatch(route):
+        return partial(_label_values, unquote(found[1]))
+    if route not in _HANDLERS:
+        advice = _ALTERNATIVES.get(route.partition("/")[0], _SERVED)
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"page not found: Millstream does not serve Loki's route {route[:100]!r}; {advice}",
+        )
+    return _HANDLERS[route]
+
+
+async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
+    query = parameters.query()
+    if isinstance(query, LogQuery):
+        return await _lines(context, query, parameters)
+    steps_ns = parameters.steps_ns()
+    series = await evaluate(context, query, steps_ns)
+    if not isinstance(series, dict):
+        series = {(): dict.fromkeys(steps_ns, series)}
+    return encoding.wrapped(encoding.result(b"matrix", encoding.matrix(series)))
+
+
+async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters) -> Parts:
+    if parameters.duration_ns("interval", 0):
+        raise LogQLError("interval: this parameter is not supported; remove it")
+    times, limit, categorized = parameters.times_ns(), parameters.limit(), parameters.categorized
+    lines = await query_lines(
+        context, query, times.start, times.stop, limit=limit, backward=parameters.is_backward()
+    )
+    streams = encoding.streams(lines.entries, categorized=categorized)
+    data = encoding.result(b"streams", streams, categorized=categorized)
+    return encoding.wrapped(data, lines.warnings)
+
+
+async def _query(context: QueryContext, parameters: Parameters) -> Parts:
+    query, time_ns = parameters.query(), parameters.time_ns("time", parameters.now_ns)
+    if isinstance(query, LogQuery):
+        raise LogQLError("a log query cannot be an instant query: use a range query (query_range)")
+    series = await evaluate(context, query, range(time_ns, time_ns + 1))
+    if not isinstance(series, dict):
+        return encoding.wrapped(encoding.result(b"scalar", [encoding.sample(time_ns, series)]))
+    return encoding.wrapped(encoding.result(b"vector", encoding.vector(series, time_ns)))
+
+
+async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
+    selector, times = parameters.selectors("query")[0], parameters.times_ns(_LIST_LENGTH_NS)
+    return _list(*await lists.label_names(context, selector, times))
+
+
+async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
+    selector, times = parameters.selectors("query")[0], parameters.times_ns(_LIST_LENGTH_NS)
+    return _list(*await lists.label_values(context, name, selector, times))
+
+
+async def _series(context: QueryContext, parameters: Parameters) -> Parts:
+    selectors = parameters.selectors("match[]", "match")
+    return _list(*await lists.series(context, selectors, parameters.times_ns()))
+
+
+def _list(items: list[str] | list[dict[str, str]], warnings: list[str]) -> Parts:
+    return encoding.wrapped(encoding.array(map(encode, items)), warnings)
+
+
+async def _index_stats(context: QueryContext, parameters: Parameters) -> Parts:
+    selector = parameters.selectors("query")[0]
+    stats, warnings = await lists.index_stats(context, selector, parameters.times_ns())
+    return iter([encode(asdict(stats) | ({"warnings": warnings} if warnings else {}))])
+
+
+async def _build_info(context: QueryContext, parameters: Parameters) -> Parts:
+    unknown = dict.fromkeys(("revision", "branch", "buildDate", "buildUser", "goVersion"), "")
+    return iter([encode({"version": f"millstream-{millstream.__version__}", **unknown})])
+
+
+_HANDLERS: dict[str, _Handler] = {
+    "query_range": _query_range,
+    "query": _query,
+    "labels": _labels,
+    "label": _labels,
+    "series": _series,
+    "index/stats": _index_stats,
+    "status/buildinfo": _build_info,
+}
