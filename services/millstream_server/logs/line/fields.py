@@ -65,6 +65,7 @@ class Line:
         "key",
         "text",
         "topic",
+        "value",
     )
 
     def __init__(
@@ -76,6 +77,7 @@ class Line:
     ) -> None:
         self.topic = topic
         self.key = key
+        self.value = value or b""
         self.headers = headers
         self.text = visible_text(value.decode("utf-8", "replace")) if value else ""
         #: The value is nested too deeply to be parsed, so it counts as plain text.
