@@ -5,7 +5,7 @@ import math
 import socket
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
-from typing import cast
+from typing import Protocol, cast
 
 import grpc
 import h11
@@ -36,6 +36,16 @@ _KEEPALIVE_PROBES = 3
 _TIMER_RESOLUTION_S = 0.001
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
 _BUFFERED_BYTES_MAX = 64 * 1024
+
+
+class Upgrade(Protocol):
+    """The protocol that follows HTTP on a connection."""
+
+    def receive(self, data: bytes) -> None:
+        """Handle input."""
+
+    def shut_down(self) -> None:
+        """Close the connection in an orderly way."""
 
 
 class Http1Connection(Accepted):
@@ -91,8 +101,10 @@ class Http1Connection(Accepted):
         self._fault: MessageFault | None = None
         # True if no request is served after the current one.
         self._last = False
+        self._shuts_down = False
         # True once input is dropped. It is still read, to detect that the client disconnects.
         self._discards_input = False
+        self._upgrade: Upgrade | None = None
 
     # asyncio's side
 
@@ -114,6 +126,8 @@ class Http1Connection(Accepted):
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
         if self._discards_input:
+            if self._upgrade is not None:
+                self._upgrade.receive(bytes(self._buffer[:nbytes]))
             return
         self._parser.feed(bytes(self._buffer[:nbytes]))
         if self._share.budget.behind:
@@ -132,6 +146,7 @@ class Http1Connection(Accepted):
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.BaseProtocol``."""
         self._idle_timer.cancel()
+        self._upgrade = None
         self._abandon()
         if self._pending_login is not None:
             self._pending_login.forget()
@@ -317,6 +332,16 @@ class Http1Connection(Accepted):
         if data and not self._transport.is_closing():
             self._transport.write(data)
 
+    # Other protocols
+
+    def switch_protocols(self, upgrade: Upgrade) -> tuple[asyncio.Transport, asyncio.Event]:
+        """Pass all further input to ``upgrade``, which responds and closes the connection. Returns
+        the transport, and an event that is set while the transport accepts more data."""
+        self._upgrade, self._discards_input = upgrade, True
+        if self._shuts_down:
+            self._loop.call_soon(upgrade.shut_down)
+        return self._transport, self._writable
+
     # Closing
 
     def _begin_idling(self) -> None:
@@ -340,8 +365,10 @@ class Http1Connection(Accepted):
 
     def shut_down(self) -> None:
         """See ``Accepted``."""
-        self._last = True
-        if not self._method:
+        self._last = self._shuts_down = True
+        if self._upgrade is not None:
+            self._upgrade.shut_down()
+        elif not self._method:
             self._close_when_sent()
 
     def _close_when_sent(self) -> None:
