@@ -1,4 +1,4 @@
-# A cluster of eight processes, Prometheus beside it: docker compose -f deploy/compose.yaml up
+# A cluster of eight processes, with Prometheus and Grafana: docker compose -f deploy/compose.yaml up
 # Clients in the same network use broker-1:9092, Kafka clients broker-1:9093. Plaintext, for trying out.
 x-node: &node
   # The service metadata-1 builds this image. The others depend on it, so that each can be started by name.
@@ -12,6 +12,10 @@ x-node: &node
   # The shell, as the first process of a container, would not pass on the order to stop.
   init: true
   stop_grace_period: 60s
+  # Docker sends the nodes' output to broker-1, for Grafana's panel of errors. With UDP, a node starts even if broker-1 is down.
+  logging:
+    driver: syslog
+    options: {syslog-address: "udp://127.0.0.1:5514", syslog-format: rfc5424micro, tag: millstream}
 
 x-environment: &environment
   MILLSTREAM_CLUSTER__ID: millstream-compose
@@ -62,6 +66,8 @@ services:
       MILLSTREAM_NODE__ID: "11"
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-1:9092
+      MILLSTREAM_SYSLOG__LISTENER: 0.0.0.0:5514
+    ports: ["127.0.0.1:5514:5514/udp"]
     volumes: ["broker-1:/var/lib/millstream", "archive:/archive"]
   broker-2:
     <<: *node
@@ -101,6 +107,13 @@ services:
       - ./prometheus/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ./prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
     ports: ["127.0.0.1:9090:9090"]
+  grafana:
+    image: grafana/grafana:11.6.0
+    volumes:
+      - ./grafana/provisioning/datasources:/etc/grafana/provisioning/datasources:ro
+      - ./grafana/provisioning/dashboards:/etc/grafana/provisioning/dashboards:ro
+      - ./grafana:/etc/grafana/dashboards:ro
+    ports: ["127.0.0.1:3000:3000"]
 
 volumes:
   archive: {}

@@ -20,11 +20,11 @@ _VARIABLES = {
 _LABEL = re.compile(r"\{\{(\w+)\}\}")
 
 
-def all_panels() -> Iterator[tuple[str, Panel]]:
-    """Yield each panel that has queries, with a name such as "overview/Health"."""
+def all_panels(source: str = "prometheus") -> Iterator[tuple[str, Panel]]:
+    """Yield each panel of a type of data source, with a name such as "overview/Health"."""
     for path in sorted((DEPLOY / "grafana").glob("*.json")):
         for one in json.loads(path.read_text())["panels"]:
-            if one["type"] != "row":
+            if one["type"] != "row" and one["datasource"]["type"] == source:
                 yield f"{path.stem.removeprefix('millstream-')}/{one['title']}", one
 
 

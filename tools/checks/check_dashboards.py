@@ -55,6 +55,8 @@ def variables(board: Board) -> set[str]:
 
 def query_problems(board: Board, known: tuple[set[str], set[str]]) -> Iterator[str]:
     for panel in board["panels"]:
+        if panel["type"] == "logs":  # a test runs its LogQL against a node
+            continue
         for target in panel.get("targets", ()):
             filled = target["expr"]
             for variable, value in VARIABLES.items():

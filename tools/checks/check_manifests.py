@@ -7,6 +7,7 @@ import re
 import sys
 import tomllib
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import yaml
 
@@ -88,6 +89,10 @@ def check_compose() -> None:
     }
     if targets != set(nodes):
         raise CheckError(f"prometheus.yml scrapes {targets}, compose.yaml starts {set(nodes)}")
+    sources = DEPLOY / "grafana" / "provisioning" / "datasources" / "millstream.yaml"
+    for source in yaml.safe_load(sources.read_text())["datasources"]:
+        if urlsplit(source["url"]).hostname not in compose["services"]:
+            raise CheckError(f"compose.yaml has no service for Grafana's {source['url']}")
 
 
 def check_image(where: str, image: str) -> None:

@@ -26,7 +26,7 @@ def board(
     title: str,
     description: str,
     content: Sequence[Line | str],
-    *variables: dashboard.QueryVariable,
+    *variables: dashboard.QueryVariable | dashboard.DatasourceVariable,
 ) -> model.Dashboard:
     """A dashboard for one cluster. A string in ``content`` is the heading of the lines below it."""
     source = dashboard.DatasourceVariable("datasource").label("Data source").type("prometheus")

@@ -10,6 +10,7 @@ from dashboards import (
     health,
     layout,
     links,
+    node_logs,
     nodes,
     style,
     topics,
@@ -296,7 +297,9 @@ def build() -> model.Dashboard:
             Line(backups.graphs()),
             "Nodes",
             Line([nodes.history()], height=9),
+            Line([node_logs.recent_errors()]),
             Line(_load()),
             Line(_resources()),
         ],
+        node_logs.source(),
     )

@@ -6,6 +6,7 @@ from typing import TypeVar
 from grafana_foundation_sdk.builders import (
     common,
     dashboard,
+    logs,
     prometheus,
     stat,
     statetimeline,
@@ -19,7 +20,7 @@ from dashboards import links, style
 
 DATASOURCE = model.DataSourceRef(type_val="prometheus", uid="$datasource")
 
-Panel = stat.Panel | timeseries.Panel | statetimeline.Panel | table.Panel
+Panel = stat.Panel | timeseries.Panel | statetimeline.Panel | table.Panel | logs.Panel
 _Panel = TypeVar("_Panel", stat.Panel, timeseries.Panel, statetimeline.Panel, table.Panel)
 
 

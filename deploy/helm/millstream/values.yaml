@@ -209,6 +209,17 @@ monitoring:
     labels:
       grafana_dashboard: "1"
     annotations: {}
+  # A ConfigMap with which Grafana's sidecar adds the cluster as a Loki data source. networkPolicy must admit Grafana as a client.
+  # Grafana takes the secrets from its own environment variables:
+  #   with auth                      MILLSTREAM_TOKEN
+  #   with tls                       MILLSTREAM_CA_CERT, as PEM text
+  #   if clients need a certificate  MILLSTREAM_CLIENT_CERT and MILLSTREAM_CLIENT_KEY
+  dataSource:
+    enabled: false
+    # The labels that the sidecar looks for. Empty: grafana_datasource=1.
+    labels: {}
+    # Fields of Grafana's data source that replace the chart's, such as name, uid or secureJsonData.
+    overrides: {}
 
 networkPolicy:
   # Admit clients only from this namespace, and from namespaces with the label millstream-client=true.

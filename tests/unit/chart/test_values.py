@@ -360,6 +360,31 @@ def test_the_chart_has_every_dashboard():
     assert found == {path.name: json.loads(path.read_text()) for path in files}
 
 
+@pytest.mark.parametrize(
+    ("values", "scheme", "secrets"),
+    [
+        ("tls.enabled=false", "http", set()),
+        ("tls.enabled=true", "https", {"tlsCACert", "tlsClientCert", "tlsClientKey"}),
+        (
+            "tls.enabled=true,auth.enabled=true,auth.adminTokenSecret=a",
+            "https",
+            {"tlsCACert", "httpHeaderValue1"},
+        ),
+    ],
+)
+def test_grafanas_data_source_has_what_the_brokers_require(values, scheme, secrets):
+    own = "monitoring.dataSource.enabled=true,monitoring.dataSource.overrides.name=Logs"
+    objects = render_chart("--set", f"{own},{values}")
+    item = of_kind(objects, "ConfigMap")["millstream-data-source"]
+    [text] = item["data"].values()
+    [source] = yaml.safe_load(text)["datasources"]
+    service = of_kind(objects, "Service")["millstream"]
+    namespace, port = service["metadata"]["namespace"], service["spec"]["ports"][0]["port"]
+    assert item["metadata"]["labels"]["grafana_datasource"] == "1"
+    assert source["url"] == f"{scheme}://millstream.{namespace}.svc:{port}"
+    assert (source["name"], set(source["secureJsonData"])) == ("Logs", secrets)
+
+
 def test_the_syslog_service_reaches_ports_that_only_brokers_open():
     values = "shape=separate,tls.enabled=true,syslog.enabled=true,syslog.tls=true,syslog.user=a"
     objects = render_chart("--set", f"{values},networkPolicy.enabled=true")

@@ -59,6 +59,9 @@ monitoring:
   dashboards:
     enabled: true
     annotations: {grafana_folder: Millstream}
+  dataSource:
+    enabled: true
+    overrides: {name: Logs}
 networkPolicy:
   extraClients:
     - ipBlock: {cidr: 198.51.100.0/24}

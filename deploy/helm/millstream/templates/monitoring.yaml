@@ -51,3 +51,34 @@ data:
 {{- end }}
 {{- end }}
 {{- end }}
+{{- with .Values.monitoring.dataSource }}
+{{- if .enabled }}
+{{- $tls := $.Values.tls }}
+{{- $host := printf "%s.%s" $name $.Release.Namespace }}
+{{- $options := dict }}
+{{- $secrets := dict }}
+{{- if $tls.enabled }}
+  {{- $_ := set $options "tlsAuthWithCACert" true }}
+  {{- $_ = set $secrets "tlsCACert" "$MILLSTREAM_CA_CERT" }}
+  {{- if eq (include "millstream.clientAuth" (list $tls.clientAuth (include "millstream.authentication" $))) "required" }}
+    {{- $_ = set $options "tlsAuth" true }}
+    {{- $_ = merge $secrets (dict "tlsClientCert" "$MILLSTREAM_CLIENT_CERT" "tlsClientKey" "$MILLSTREAM_CLIENT_KEY") }}
+  {{- end }}
+{{- end }}
+{{- if and $.Values.auth.enabled (or $tls.enabled $.Values.auth.allowPlaintextCredentials) }}
+  {{- $_ := set $options "httpHeaderName1" "Authorization" }}
+  {{- $_ = set $secrets "httpHeaderValue1" "Bearer $MILLSTREAM_TOKEN" }}
+{{- end }}
+{{- $url := printf "%s://%s.svc:9092" ($tls.enabled | ternary "https" "http") $host }}
+{{- $source := dict "name" $host "type" "loki" "access" "proxy" "url" $url "jsonData" $options "secureJsonData" $secrets }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "millstream.metadata" (list $ (printf "%s-data-source" $name) (.labels | default (dict "grafana_datasource" "1"))) | nindent 2 }}
+data:
+  {{- /* The sidecar writes the files of all namespaces into one folder. */}}
+  {{ $host }}.yaml: |
+    {{- dict "apiVersion" 1 "datasources" (list (mergeOverwrite $source (.overrides | default dict))) | toYaml | nindent 4 }}
+{{- end }}
+{{- end }}
