@@ -1,6 +1,6 @@
 """Selects the topics of a search by name, by glob pattern or as ``@logs``. No I/O."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from millstream_metadata.image import Image, TopicState
@@ -23,10 +23,15 @@ class Scope:
     """Topic names and patterns."""
 
     def __init__(
-        self, entries: Sequence[str], log_topics: LogTopics, access: Access = UNRESTRICTED
+        self,
+        entries: Sequence[str],
+        log_topics: LogTopics,
+        access: Access = UNRESTRICTED,
+        accepts: Callable[[str], bool] = lambda name: True,
     ) -> None:
-        """Patterns and ``@logs`` select only the topics that ``access`` permits. Raises
-        ServiceError INVALID_REQUEST."""
+        """Patterns and ``@logs`` select only the topics that ``access`` permits, and whose names
+        are accepted. Raises ServiceError INVALID_REQUEST."""
+        self._accepts = accepts
         self._access = access
         patterns = list(filter(is_pattern, entries[:ENTRIES_MAX]))
         if not entries:
@@ -101,7 +106,11 @@ class Scope:
         return not topic.internal and self._matches_name(pattern, topic.name)
 
     def _matches_name(self, pattern: Any, name: str) -> bool:
-        return pattern.fullmatch(name.encode()) is not None and self._access.permits(TOPIC, name)
+        return (
+            pattern.fullmatch(name.encode()) is not None
+            and self._accepts(name)
+            and self._access.permits(TOPIC, name)
+        )
 
 
 def _compile(*patterns: str) -> Any:

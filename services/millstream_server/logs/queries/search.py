@@ -19,6 +19,7 @@ from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.diagnosis import Diagnosis
 from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.logs.queries.language.parser import has_exact_terms, parse_query
+from millstream_server.logs.queries.language.plans import PLAN_PREFIX
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
@@ -72,20 +73,22 @@ class Search:
         self._request = request
         self._scope = scope
         self._position = position
+        is_logql = request.query.startswith(PLAN_PREFIX)
+        own_query = "" if is_logql else request.query
         if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
-            position.sort_by_nanos = context.routing.image.metadata_version >= FINE_ORDER_VERSION
+            position.sort_by_nanos = (
+                is_logql or context.routing.image.metadata_version >= FINE_ORDER_VERSION
+            )
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = Totals(request.count, context.memory_bytes)
         self._result_warnings: list[str] = []
         self._aggregation = aggregation or self._totals
         self._needs_new_leaders = (
-            aggregation is not None
-            or bool(request.count.statistics)
-            or has_exact_terms(request.query)
+            aggregation is not None or bool(request.count.statistics) or has_exact_terms(own_query)
         )
-        self._diagnosis = Diagnosis(parse_query(request.query), request.count)
+        self._diagnosis = Diagnosis(parse_query(own_query), request.count)
         # The part of a search before its cursor may have had hits.
-        self._no_hits = NoHits("" if request.cursor else request.query)
+        self._no_hits = NoHits("" if request.cursor else own_query)
         self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True

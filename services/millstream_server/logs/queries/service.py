@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
@@ -79,13 +79,36 @@ class Searches:
             async for response in responses:
                 yield response
 
-    async def _select_topics(
-        self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller
-    ) -> None:
+    async def run_plan(
+        self,
+        request: pb.SearchRequest,
+        caller: Caller,
+        aggregation: Aggregation,
+        times_ms: tuple[int, int | None],
+        accepts_topic: Callable[[str], bool],
+    ) -> AsyncGenerator[pb.SearchResponse, None]:
+        """Like ``run``, for the plan of a LogQL query. Its patterns need not match any topic."""
+        context = self._context
+        scope = Scope(request.topics, context.log_topics, caller.access, accepts_topic)
+        position = Position(*times_ms, context.clock.wall_ms())
+        await self._refresh()
+        position.add(scope.topics(self._routing.image))
+        leaders = Leaders(context, caller)
+        search = Search(context, leaders, self._memory, request, scope, position, (), aggregation)
+        async with contextlib.aclosing(search.responses()) as responses:
+            async for response in responses:
+                yield response
+
+    async def _refresh(self) -> None:
         # A pattern must also find a topic that was just created through another node.
         with contextlib.suppress(ServiceError, TimeoutError):
             async with asyncio.timeout(_REFRESH_S):
                 await self._routing.refresh()
+
+    async def _select_topics(
+        self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller
+    ) -> None:
+        await self._refresh()
         if request.follow and scope.has_patterns and caller.access.enforced:
             caller.access.allow_resumption()
             _withhold_forbidden(position, scope, caller.access)

@@ -48,6 +48,10 @@ class Pattern:
         found = self._compiled.search(text.encode("utf-8", "replace"))
         return None if found is None else found.group().decode("utf-8", "replace")
 
+    def matches_whole(self, text: str) -> bool:
+        """True if the pattern matches a text from its start to its end."""
+        return self._compiled.fullmatch(text.encode("utf-8", "replace")) is not None
+
     def may_match_within(self, text: str) -> bool:
         """False if the pattern finds nothing in any part of a text, wherever that part begins."""
         return self._unanchored.search(text.encode("utf-8", "replace")) is not None

@@ -3,6 +3,7 @@
 from functools import lru_cache
 
 from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.logs.queries.language.plans import PLAN_PREFIX
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.needles import Prefilter
 
@@ -10,5 +11,11 @@ from millstream_server.logs.queries.scanning.needles import Prefilter
 @lru_cache(maxsize=64)
 def compiled(text: str) -> tuple[Term | None, Prefilter]:
     """Return a query, which is None if it is empty, and its prefilter. Raises QueryError."""
-    query = parse_query(text)
+    query: Term | None
+    if text.startswith(PLAN_PREFIX):
+        from millstream_server.logs.queries.logql.pipeline.pipeline import pipeline_for
+
+        query = pipeline_for(text.removeprefix(PLAN_PREFIX))
+    else:
+        query = parse_query(text)
     return query, Prefilter(query.required() if query else ())

@@ -7,7 +7,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line, without_surrogates
-from millstream_server.logs.line.fine_time import nanos_of
+from millstream_server.logs.line.streams import record_nanos
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.plain_records import plain_record
@@ -44,10 +44,10 @@ class Hits:
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:
         """Add a record that matches, unless the search has returned it before."""
-        request, after = self._request, self._after
-        nanos = nanos_of(fields[3], sort_ms) if request.sort_by_nanos else 0
+        request = self._request
+        nanos = record_nanos(fields[3], fields[4], sort_ms) if request.sort_by_nanos else 0
         position = sort_ms, nanos, offset
-        if after and (position >= after if request.newest_first else position <= after):
+        if self._was_returned(position):
             return
         record = plain_record(*fields[2:], text=request.text)
         record.partition, record.offset = request.partition, offset
@@ -58,11 +58,20 @@ class Hits:
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
         if request.interpret and line is not None:
             hit.line.CopyFrom(interpret(line, time_ms))
+        self._keep(position, hit)
+
+    def _was_returned(self, position: tuple[int, int, int]) -> bool:
+        if (after := self._after) is None:
+            return False
+        return position >= after if self._request.newest_first else position <= after
+
+    def _keep(self, position: tuple[int, int, int], hit: search_pb.SearchHit) -> None:
+        request = self._request
         if (size_bytes := hit.ByteSize()) > _HIT_MIB_MAX << 20:
             hit.ClearField("line")  # The record alone may fit.
             size_bytes = hit.ByteSize()
         if size_bytes > _HIT_MIB_MAX << 20:
-            self._too_large_offset = offset
+            self._too_large_offset = hit.record.offset
             return
         self._hits.append((position, hit))
         self._size_bytes += size_bytes

@@ -11,8 +11,9 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
-from millstream_server.logs.line.fine_time import digits_of, nanos_of
+from millstream_server.logs.line.fields import STREAM_HEADER, Line
+from millstream_server.logs.line.fine_time import digits_of
+from millstream_server.logs.line.streams import record_nanos
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
 from millstream_server.logs.queries.scanning.collectors import BulkCollector, collector_for
@@ -123,7 +124,7 @@ class _Scan:
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
         response.has_matches = self._has_matches
         self._results.write(response)
-        if self._backwards and self._request.sort_by_nanos:
+        if self._backwards and request.sort_by_nanos and not request.HasField("entries"):
             self._tighten_bounds()
         self._probes.finish(source, response.probes)
         return response
@@ -154,12 +155,15 @@ class _Scan:
             self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
         ):
             offsets = range(tied[0].start_offset, tied[-1].end_offset)
+            needles = f'{digits_of(time_ms)} OR "{STREAM_HEADER}"'
             selection = Selection(
-                offsets, range(time_ms, time_ms + 1), digits_of(time_ms), True, needs_nanos=True
+                offsets, range(time_ms, time_ms + 1), needles, True, needs_nanos=True
             )
             try:
                 for sort_ms, _, _, _, fields in candidates_in(self._source.blocks(selection)):
-                    if self._is_late() or (sort_ms == time_ms and nanos_of(fields[3], time_ms)):
+                    if self._is_late() or (
+                        sort_ms == time_ms and record_nanos(fields[3], fields[4], time_ms)
+                    ):
                         return
             except ValueError:  # The scan of this batch will report the error.
                 return
