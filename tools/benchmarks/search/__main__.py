@@ -4,6 +4,7 @@ ONLY selects parts, separated by commas. The default is ``store``.
 
 - ``store``: disk use, loading and searches with default settings, beside grep. If VICTORIALOGS
   names the binary of VictoriaLogs, it gets a column too.
+- ``explore``: the first screen of Grafana's Explore, for produced and for pushed lines.
 - ``sealing``: a producer's latency while topics are sealed, and a consumer's rate afterwards.
 - ``trickle``: the sealed size of one-line batches.
 - ``growth``: memory and searches while the logs grow tenfold. Its goals are for MEGABYTES=10000.
@@ -30,6 +31,7 @@ from pathlib import Path
 from tests.cluster.request_cost.versions import BenchmarkError, unpack
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.baseline import FileLines, compare_with
+from tools.benchmarks.search.explore import measure_explore
 from tools.benchmarks.search.growth import measure_growth
 from tools.benchmarks.search.lines import Lines, count_in
 from tools.benchmarks.search.loading import Records
@@ -65,6 +67,7 @@ def _measure(megabytes: int, repeat: int, seconds: int) -> None:
     report = Report()
     parts = {
         "store": partial(measure_store, megabytes, repeat, victoria_logs, report),
+        "explore": partial(measure_explore, megabytes, repeat, report),
         "sealing": partial(measure_sealing, megabytes, repeat, seconds, report),
         "trickle": partial(measure_trickle, megabytes, report),
         "growth": partial(measure_growth, megabytes, repeat, report),
