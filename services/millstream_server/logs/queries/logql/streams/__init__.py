@@ -1,0 +1,1 @@
+"""Lists the streams that a selector matches, and their labels, values and sizes."""
