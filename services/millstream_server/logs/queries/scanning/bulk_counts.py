@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.scanning.counts import Counts
+from millstream_server.logs.queries.scanning.collectors import GroupCollector
 from millstream_server.logs.queries.scanning.probes import Probes
 from millstream_server.logs.queries.scanning.source import Block, Candidate, Decode
 
@@ -28,7 +28,7 @@ class BulkCounts:
     """Adds to the counts of one scan. Call ``finish`` when the scan stops."""
 
     def __init__(
-        self, request: pb.SearchSpanRequest, times_ms: range, counts: Counts, probes: Probes
+        self, request: pb.SearchSpanRequest, times_ms: range, counts: GroupCollector, probes: Probes
     ) -> None:
         self._request = request
         self._times_ms = times_ms
@@ -108,7 +108,9 @@ class BulkCounts:
         from millstream_server.logs.queries.scanning.window import Window
 
         probes = self._probes.pending.values()
-        self._window = Window(candidates, self._request, self._times_ms, probes)
+        self._window = Window(
+            candidates, self._request, self._times_ms, probes, self._counts.borders
+        )
         # The lines may not be JSON, or the query may have words.
         self._is_useful = 4 * len(self._window.left) < 3 * len(candidates)
         return self._window.left

@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.counts import Counts
+from millstream_server.logs.queries.scanning.counts import Counts, FineBorders, Groups
 from millstream_server.logs.queries.scanning.hits import Hits
 from millstream_server.logs.queries.scanning.matches import Matches
 from millstream_server.logs.queries.scanning.source import Candidate
@@ -38,6 +38,18 @@ class BulkCollector(Collector, Protocol):
         """Take several records that match."""
 
 
+@runtime_checkable
+class GroupCollector(Collector, Protocol):
+    """A collector that also accepts lines which were counted as the request's ``count`` says."""
+
+    @property
+    def borders(self) -> FineBorders | None:
+        """None if the timestamp of a line determines its bucket."""
+
+    def add_groups(self, groups: Groups) -> None:
+        """Add lines that were counted by their summaries or columns."""
+
+
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
     """Return the collector that a request selects."""
     if request.for_erasure:
@@ -51,4 +63,8 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
         from millstream_server.logs.queries.scanning.signature_counts import SignatureCounts
 
         return SignatureCounts(request)
+    if request.samples:
+        from millstream_server.logs.queries.logql.samples.collector import CountedSamples, Samples
+
+        return (CountedSamples if request.count.interval_ms else Samples)(request, query)
     return Counts(request) if request.HasField("count") else Hits(request, query)

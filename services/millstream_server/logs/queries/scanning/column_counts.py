@@ -10,9 +10,15 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
 from millstream_server.logs.columns.summaries import CountSummaries
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.logs.queries.language.groups import label_of
 from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.counts import Group, Groups, bucket_start_ms
+from millstream_server.logs.queries.scanning.counts import (
+    FineBorders,
+    Group,
+    Groups,
+    bucket_start_ms,
+)
 from millstream_server.logs.queries.statistics.columns import partials_of
 from millstream_server.logs.queries.statistics.partial import Partial, Plan, plan_for
 
@@ -36,6 +42,7 @@ def count_summaries(
     query: Term | None,
     count: SearchCounting,
     times_ms: range,
+    borders: FineBorders | None = None,
 ) -> tuple[Groups, Mask]:
     """Count the matching lines of those wanted row groups whose summaries suffice. Also returns
     these row groups."""
@@ -45,6 +52,11 @@ def count_summaries(
     countable &= (first_ms >= times_ms.start) & (last_ms < times_ms.stop)
     if count.interval_ms:
         countable &= _buckets(first_ms, count) == _buckets(last_ms, count)
+    if borders:
+        is_unsure = at_borders(first_ms, count)
+        if not borders.nanos:  # Only a pushed line can have no nanoseconds.
+            is_unsure &= summaries.table.test(PUSHED_FIELD, lambda cell: cell.exists).possible
+        countable &= ~is_unsure
     done = wanted.copy()
     done[row_groups[possible & ~countable]] = False
     countable &= done[row_groups]
@@ -81,7 +93,10 @@ def groups_of(
     totals = np.bincount(row_groups, None if weights is None else weights.take(rows)).tolist()
     examples = rows[examples]
     times_ms = [0] * len(examples) if sort_ms is None else sort_ms[examples].tolist()
-    labels = [labels_at(cells, examples) for cells in columns]
+    labels = [
+        labels_at(cells, examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))
+        for field, cells in zip(count.fields, columns, strict=True)
+    ]
     interval_ms, origin_ms = count.interval_ms, count.origin_ms
     groups, numbered = Groups(), []
     for total, time_ms, *values in zip(totals, times_ms, *labels, strict=True):
@@ -108,13 +123,21 @@ def _partials(
     return zip(groups, partials_of(plan, table, rows, row_groups, len(groups)), strict=True)
 
 
-def labels_at(cells: Cells, rows: Integers) -> list[str]:
-    """Return the labels of some regular rows."""
+def labels_at(cells: Cells, rows: Integers, *, exact: bool = False) -> list[str]:
+    """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
     found = cells.at(rows)
     labels: dict[object, str] = {
-        cell: label_of(as_readings(cell)) for cell in set(found) if cell is not IRREGULAR
+        cell: (as_readings(cell).value or "") if exact else label_of(as_readings(cell))
+        for cell in set(found)
+        if cell is not IRREGULAR
     }
     return [labels[cell] for cell in found]
+
+
+def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:
+    """Return the times that are the first millisecond of their bucket."""
+    is_first: Mask = times_ms % count.interval_ms == count.origin_ms % count.interval_ms
+    return is_first
 
 
 def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from itertools import product
 from math import prod
+from typing import NamedTuple
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -32,6 +33,15 @@ class Groups(Counter[Group]):
     partials: Callable[[Callable[[Group], bool]], Iterable[tuple[Group, Partial]]] | None = None
 
 
+class FineBorders(NamedTuple):
+    """Moves the border between two buckets into the first millisecond of the later one. Lines of
+    that millisecond count in the earlier bucket if their ``loki_nanos`` are at most ``nanos``."""
+
+    topic: str
+    partition: int
+    nanos: int
+
+
 def bucket_start_ms(time_ms: int, interval_ms: int, origin_ms: int) -> int | None:
     """Return the start of the bucket for a time, or None in a count without an interval."""
     return max(-(1 << 63), time_ms - (time_ms - origin_ms) % interval_ms) if interval_ms else None
@@ -39,6 +49,8 @@ def bucket_start_ms(time_ms: int, interval_ms: int, origin_ms: int) -> int | Non
 
 class Counts:
     """The count and the statistics of each group. The spellings of a value are still separate."""
+
+    borders = None
 
     def __init__(self, request: pb.SearchSpanRequest) -> None:
         self._fields = [Field(name) for name in request.count.fields]

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Protocol
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.logs.queries.scanning.counts import Groups
+from millstream_server.logs.queries.scanning.counts import FineBorders, Groups
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: The timestamp by which a record sorts, its own timestamp, its offset, its leader epoch, and its
@@ -32,6 +32,8 @@ class Selection(NamedTuple):
     counting: SearchCounting | None = None
     #: Only lines with a time finer than a millisecond are needed.
     needs_nanos: bool = False
+    #: Applies to the buckets of ``counting``.
+    borders: FineBorders | None = None
 
 
 class Block(NamedTuple):

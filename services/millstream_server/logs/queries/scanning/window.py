@@ -7,9 +7,13 @@ import numpy as np
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.extraction import Lines, extract
 from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.column_counts import countable_rows, groups_of
+from millstream_server.logs.queries.scanning.column_counts import (
+    at_borders,
+    countable_rows,
+    groups_of,
+)
 from millstream_server.logs.queries.scanning.compiled import compiled
-from millstream_server.logs.queries.scanning.counts import Groups
+from millstream_server.logs.queries.scanning.counts import FineBorders, Groups
 from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.logs.queries.statistics.partial import plan_for
 
@@ -23,6 +27,7 @@ class Window:
         request: pb.SearchSpanRequest,
         times_ms: range,
         probes: Iterable[Term],
+        borders: FineBorders | None,
     ) -> None:
         query, self._count = compiled(request.query)[0], request.count
         named = [condition.field.name for condition in query.conditions()] if query else []
@@ -37,6 +42,8 @@ class Window:
         else:
             wanted = (self._sort_ms >= times_ms.start) & (self._sort_ms < times_ms.stop)
             counted, possible = countable_rows(table, wanted, query, request.count)
+            if borders:
+                counted &= ~at_borders(self._sort_ms, request.count)
             # The scan checks its limits after each line that it parses, so it gets the last one.
             last = np.flatnonzero(wanted)[-1:]
             counted[last], possible[last] = False, True

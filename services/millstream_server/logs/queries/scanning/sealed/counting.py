@@ -9,7 +9,12 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.summaries import CountSummaries
 from millstream_server.logs.columns.table import FieldTable
-from millstream_server.logs.queries.scanning.column_counts import count_rows, count_summaries
+from millstream_server.logs.line.streams import PUSHED_FIELD
+from millstream_server.logs.queries.scanning.column_counts import (
+    at_borders,
+    count_rows,
+    count_summaries,
+)
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Groups
 from millstream_server.logs.queries.scanning.sealed.rows import is_in_offsets, is_in_times, within
@@ -17,6 +22,7 @@ from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegme
 from millstream_server.logs.queries.scanning.source import Selection
 from millstream_server.logs.queries.statistics.partial import plan_for
 from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import Numbers
 
 # Each read has a fixed cost, so the columns of several row groups are read together.
 _GROUPS_PER_READ = 8
@@ -44,6 +50,20 @@ def counted_table(segment: SearchedSegment, groups: list[int], selection: Select
     return segment.fields(groups, names.union(plan.fields), as_numbers=set(plan.fields) - names)
 
 
+def bucket_times(
+    segment: SearchedSegment, groups: list[int], sort_ms: Numbers, selection: Selection
+) -> Numbers | None:
+    """Return a timestamp in the bucket of each row, or None if the lines must be parsed."""
+    borders, count = selection.borders, selection.counting
+    if borders is None or count is None:
+        return sort_ms
+    may_move = borders.nanos or any(segment.groups[group].has_headers for group in groups)
+    if not may_move or not at_borders(sort_ms, count).any():
+        return sort_ms
+    nanos = segment.loki_nanos(groups, borders.topic, borders.partition)
+    return None if nanos is None else sort_ms - (nanos <= borders.nanos)
+
+
 def fits(counts: Groups, count: SearchCounting) -> bool:
     """True if the counts are few enough for one step of a scan."""
     inputs = len(plan_for(*count.statistics).inputs)
@@ -66,6 +86,7 @@ class GroupCounter:
 
     def steps(self, groups: list[int]) -> Iterator[Step]:
         """Divide the row groups into steps, in the given order."""
+        names = fields_of(self._selection).union([PUSHED_FIELD] if self._selection.borders else ())
         if (
             not groups
             or self._count.statistics
@@ -87,7 +108,9 @@ class GroupCounter:
         stored, selection = self._segment.groups, self._selection
         wanted = np.zeros(len(stored), bool)
         wanted[groups] = [is_in_offsets(stored[group], selection.offsets) for group in groups]
-        return count_summaries(summaries, wanted, self._term, self._count, selection.times_ms)
+        return count_summaries(
+            summaries, wanted, self._term, self._count, selection.times_ms, selection.borders
+        )
 
     def _by_summaries(self, summaries: CountSummaries, run: list[int]) -> Iterator[Step]:
         counts = self._summarized(summaries, run)[0]
@@ -120,5 +143,7 @@ class GroupCounter:
         if self._count.interval_ms or not all(is_in_times(group, times_ms) for group in stored):
             sort_ms = segment.numbers(run, schema.SORT_TIME)
             wanted &= within(sort_ms, times_ms)
+            if (sort_ms := bucket_times(segment, run, sort_ms, self._selection)) is None:
+                return None
         counts, left = count_rows(table, wanted, sort_ms, self._term, self._count)
         return counts if fits(counts, self._count) and not left.any() else None

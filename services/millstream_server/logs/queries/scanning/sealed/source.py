@@ -12,6 +12,7 @@ from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Groups
 from millstream_server.logs.queries.scanning.sealed.counting import (
     GroupCounter,
+    bucket_times,
     counted_table,
     fields_of,
     fits,
@@ -143,7 +144,11 @@ class SealedSource:
         term, prefilter = compiled(selection.query)
         table = counted_table(self._segment, [number], selection)
         wanted = rows.selected(selection.offsets, selection.times_ms)
-        sort_ms = rows.sort_ms if count.interval_ms else None
+        sort_ms = None
+        if count.interval_ms:
+            sort_ms = bucket_times(self._segment, [number], rows.sort_ms, selection)
+            if sort_ms is None:
+                return self._filtered(number, selection)
         counts, left = count_rows(table, wanted, sort_ms, term, count)
         if not fits(counts, count):
             return self._filtered(number, selection)
