@@ -52,6 +52,10 @@ class GroupCollector(Collector, Protocol):
 
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
     """Return the collector that a request selects."""
+    if request.HasField("entries"):
+        from millstream_server.logs.queries.logql.lines.collector import EntryHits
+
+        return EntryHits(request, query)
     if request.for_erasure:
         return Matches(request, query)
     if request.HasField("list_fields"):
