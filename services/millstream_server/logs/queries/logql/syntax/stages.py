@@ -202,18 +202,26 @@ def _label_format(tokens: Tokens) -> tree.LabelFormat:
 
 
 def _label_filter(tokens: Tokens) -> tree.LabelFilter:
-    """Consume predicates. Loki's manual gives ``and`` and ``or`` the same precedence here."""
-    result = _predicate(tokens)
-    while True:
-        word = tokens.accept("and", "or", ",")
-        if not word and tokens.peek().kind != "name" and tokens.peek().text != "(":
-            return result
-        operator: Literal["and", "or"] = "or" if word == "or" else "and"
-        if isinstance(result, tree.Junction) and result.operator == operator:
-            result = tree.Junction(operator, (*result.filters, _predicate(tokens)))
-        else:
-            tokens.count("operators and aggregations")
-            result = tree.Junction(operator, (result, _predicate(tokens)))
+    """Consume predicates. As in Grafana's grammar, ``and`` binds more tightly than ``or``."""
+    return _joined(tokens, "or", tokens.separated(lambda: _conjunction(tokens), "or"))
+
+
+def _conjunction(tokens: Tokens) -> tree.LabelFilter:
+    filters = [_predicate(tokens)]
+    while tokens.peek().word != "or" and (
+        tokens.accept("and", ",") or tokens.peek().kind == "name" or tokens.peek().text == "("
+    ):
+        filters.append(_predicate(tokens))
+    return _joined(tokens, "and", tuple(filters))
+
+
+def _joined(
+    tokens: Tokens, operator: Literal["and", "or"], filters: tuple[tree.LabelFilter, ...]
+) -> tree.LabelFilter:
+    if len(filters) == 1:
+        return filters[0]
+    tokens.count("operators and aggregations")
+    return tree.Junction(operator, filters)
 
 
 def _predicate(tokens: Tokens) -> tree.LabelFilter:
