@@ -58,6 +58,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("ListErasures", {}, "DESCRIBE", [ANY_TOPIC]),
     ("ReadErasures", {}, "ALTER", [CLUSTER]),
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
+    ("QueryLoki", {}, "READ", [ANY_TOPIC]),
     ("ListFields", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("ListPatterns", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("Search", {"topics": ["a", "b"]}, "READ", [A, B]),
