@@ -21,6 +21,7 @@ from millstream_server.sealing.parquet.reader import SealedFile
 
 VALUE_SUMMARIES = "values"
 COUNT_SUMMARIES = "counts"
+STREAM_SUMMARIES = "streams"
 _COLUMNS_KEY = b"millstream.field_columns"
 
 
@@ -29,6 +30,8 @@ class Summaries(NamedTuple):
 
     values: bytes
     counts: bytes
+    #: Empty in an index that predates Loki's API. Such an index needs no refresh.
+    streams: bytes
 
 
 class IndexParts(NamedTuple):
@@ -61,6 +64,7 @@ def index_file(
     parts = {
         VALUE_SUMMARIES: [summary.values for summary in summaries],
         COUNT_SUMMARIES: [summary.counts for summary in summaries],
+        STREAM_SUMMARIES: [summary.streams for summary in summaries],
     }
     sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
     return encode_index(sealed.id, bitmaps, sections)
@@ -87,7 +91,8 @@ def read_index(
             counts = read_summaries(index, COUNT_SUMMARIES)
             summaries = None
             if values is not None and counts is not None:
-                summaries = [*map(Summaries, values, counts)]
+                streams = read_summaries(index, STREAM_SUMMARIES) or [b""] * len(values)
+                summaries = [*map(Summaries, values, counts, streams)]
             return IndexParts(index.bitmaps(), summaries), file.size()
     except (OSError, UnusableIndexError):
         return IndexParts(), 0

@@ -198,7 +198,7 @@ class _Rewrite:
             Reusable(
                 columns,
                 bitmaps[number] if bitmaps else None,
-                summaries[number] if summaries else None,
+                summaries[number] if summaries and summaries[number].streams else None,
             )
             for number in range(len(sealed.groups))
         ]

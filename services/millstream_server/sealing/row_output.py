@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import NamedTuple
 
+import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.arrow import (
@@ -15,10 +16,11 @@ from millstream_server.logs.columns.arrow import (
 )
 from millstream_server.logs.columns.choice import choose_columns
 from millstream_server.logs.columns.extraction import Lines, extract
-from millstream_server.logs.columns.nanos import NanosColumn
+from millstream_server.logs.columns.nanos import NanosColumn, with_pushed_nanos
 from millstream_server.logs.columns.schema import Column
+from millstream_server.logs.columns.streams.summaries import summarize_streams
 from millstream_server.logs.columns.summaries import summarize_counts, summarize_values
-from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.index.bitmaps import build_bitmap
 from millstream_server.logs.index.layout import Bitmap
 from millstream_server.logs.line.version import PARSER_VERSION
@@ -28,7 +30,7 @@ from millstream_server.sealing.parquet.layout import STORED
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import number_array, numbers_of
+from millstream_server.sealing.rows.buffers import number_array, numbers_of, strings_of
 from millstream_server.sealing.rows.groups import Grouper, is_full
 from millstream_server.sealing.rows.lines import lines_of, texts_beside_values
 from millstream_server.sealing.rows.schema import Rows
@@ -123,18 +125,20 @@ def _derive(
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
     names, sort_ms = stored_names(columns), numbers_of(rows[schema.SORT_TIME])
-
-    def summarize(table: FieldTable) -> Summaries:
-        return Summaries(summarize_values(table), summarize_counts(table, sort_ms))
-
+    nanos: Integers
     if reusable.columns is None:
-        nanos = NanosColumn(lines().values, sort_ms)
-        table = extract([column.field for column in columns], lines(), on_plain_json=nanos.add)
-        derived = dict(zip(names, to_arrow(columns, table), strict=True))
-        derived[schema.NANOS] = number_array(nanos.finish(), pa.int32())
-        return derived, summarize(table)
-    arrays = converted(reusable.columns, pa.table(rows), columns, lines)
-    derived = dict(zip(names, arrays, strict=True))
-    if reusable.summaries is not None and reusable.columns == columns:
-        return derived, reusable.summaries
-    return derived, summarize(from_arrow(columns, pa.table(derived)))
+        own = NanosColumn(lines().values, sort_ms)
+        table = extract([column.field for column in columns], lines(), on_plain_json=own.add)
+        derived, nanos = dict(zip(names, to_arrow(columns, table), strict=True)), own.finish()
+    else:
+        arrays = converted(reusable.columns, pa.table(rows), columns, lines)
+        derived = dict(zip(names, arrays, strict=True))
+        if reusable.summaries is not None and reusable.columns == columns:
+            return derived, reusable.summaries
+        table, nanos = from_arrow(columns, pa.table(derived)), numbers_of(rows[schema.NANOS])
+    if reusable.columns is not None and reusable.summaries is not None:
+        streams = reusable.summaries.streams
+    else:
+        derived[schema.NANOS] = number_array(with_pushed_nanos(nanos, lines().headers), pa.int32())
+        streams = summarize_streams(table, lines(), np.diff(strings_of(rows[schema.VALUE]).bounds))
+    return derived, Summaries(summarize_values(table), summarize_counts(table, sort_ms), streams)

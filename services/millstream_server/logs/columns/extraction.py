@@ -17,11 +17,16 @@ from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_
 from millstream_server.logs.columns.shapes.objects import Objects
 from millstream_server.logs.columns.shapes.plain_json import plain_objects
 from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
+from millstream_server.logs.columns.streams.origins import (
+    Origins,
+    label_fields,
+    line_fields,
+    with_labels,
+)
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ZERO_IDS, Field, Line
 from millstream_server.logs.line.formats.json_object import Number
-
-Headers = Sequence[tuple[str, bytes | None]]
+from millstream_server.logs.line.streams import Headers, without_mark
 
 # A longer value is rarely a log line, and may take seconds to parse. Its cells may be irregular.
 _HUGE_BYTES = 256 * 1024
@@ -59,7 +64,7 @@ def extract(
     ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells.
     ``on_plain_json`` receives the rows and the objects of the lines that can."""
     row_count = len(lines.values)
-    names = [name for name in dict.fromkeys(fields) if name.count(".") < _DEPTH_MAX]
+    names = [name for name in dict.fromkeys(line_fields(fields)) if name.count(".") < _DEPTH_MAX]
     wanted = [field for field in map(Field, names) if field.is_only_found_by_name]
     header_codes, header_lists = _distinct_headers(lines)
     builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
@@ -81,7 +86,10 @@ def extract(
         for shape in shapes_of(block):
             for builder in builders:
                 builder.add(shape, block.__getitem__)
-    return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
+    table = FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
+    if labels := label_fields(fields):
+        return with_labels(table, labels, Origins.of(row_count, lines.headers).cells)
+    return table
 
 
 def _blocks(rows: NDArray[np.intp]) -> list[NDArray[np.intp]]:
@@ -94,7 +102,7 @@ def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
     if rows.count(rows[0]) == len(rows):
         return np.zeros(len(lines.values), np.intp), [rows[0]]
     codes: dict[Headers, int] = {}
-    row_codes = [codes.setdefault(tuple(headers), len(codes)) for headers in rows]
+    row_codes = [codes.setdefault(tuple(without_mark(headers)), len(codes)) for headers in rows]
     return np.array(row_codes), list(codes)
 
 

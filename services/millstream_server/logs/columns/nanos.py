@@ -12,6 +12,7 @@ from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fine_time import NANOS_PER_MS, finer_digits, nanos_of
 from millstream_server.logs.line.formats.times import parse_time_ns
 from millstream_server.logs.line.line_time import TIME_KEYS
+from millstream_server.logs.line.streams import Headers, pushed_nanos
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
 # The usual notation of a time in JSON, with zeros for its digits.
@@ -51,6 +52,14 @@ class NanosColumn:
         unknown = map(values.__getitem__, rows.tolist())
         nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
         return nanos
+
+
+def with_pushed_nanos(nanos: Integers, headers: Sequence[Headers] | None) -> Integers:
+    """Return ``record_nanos`` for each record, given ``nanos_of``."""
+    if not headers:
+        return nanos
+    pushed = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, headers)])
+    return np.where(pushed == _UNKNOWN, nanos, pushed)
 
 
 def _uniform_times_ns(times: list[str]) -> Integers | None:

@@ -138,7 +138,7 @@ def stream_label(line: Line, name: str) -> str:
 def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
     """Return the metadata of a line with these labels, except pairs that repeat a label."""
     return {
-        name + EXTRACTED if name in labels else name: value
+        name + EXTRACTED if name in labels or name == HOST else name: value
         for name, value in named_values(split_headers(headers)[1]).items()
         if labels.get(name) != value
     }

@@ -7,7 +7,8 @@ from io import BytesIO
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.extraction import Headers, Lines
+from millstream_server.logs.columns.extraction import Lines
+from millstream_server.logs.line.streams import Headers
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.schema import Rows
@@ -18,9 +19,13 @@ _CODES = struct.Struct("ii")
 
 def lines_of(rows: Rows) -> Lines:
     """Return the values and headers of rows, as a search decodes them from batches."""
-    values, items = _listed(rows[schema.VALUE]), rows[schema.HEADERS].values
-    if not len(items):
-        return Lines(values, None)
+    return Lines(_listed(rows[schema.VALUE]), header_lists(rows))
+
+
+def header_lists(rows: Rows) -> list[Headers] | None:
+    """Return the headers of each row, or None if no row has any."""
+    if not len(items := rows[schema.HEADERS].values):
+        return None
     names, contents = (each.dictionary_encode(null_encoding="encode") for each in items.flatten())
     texts = [(raw or b"").decode("utf-8", "replace") for raw in _listed(names.dictionary)]
     distinct = _listed(contents.dictionary)
@@ -33,7 +38,7 @@ def lines_of(rows: Rows) -> Lines:
     codes = np.column_stack([numbers_of(names.indices), numbers_of(contents.indices)])
     read = BytesIO(codes[bounds[0] :].tobytes()).read
     row_codes = map(read, (_CODES.size * np.diff(bounds)).tolist())
-    return Lines(values, list(map(headers_for, row_codes)))
+    return list(map(headers_for, row_codes))
 
 
 def texts_beside_values(rows: Rows) -> list[bytes | None]:
