@@ -87,3 +87,67 @@ class WriteLinesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WriteLinesResponse: _TypeAlias = WriteLinesResponse  # noqa: Y015
+
+@_typing.final
+class PushStreamsRequest(_message.Message):
+    """A request of Loki's push API."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BODY_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    IS_JSON_FIELD_NUMBER: _builtins.int
+    CONTENT_ENCODING_FIELD_NUMBER: _builtins.int
+    body: _builtins.bytes
+    """The body of the HTTP request."""
+    topic: _builtins.str
+    """Empty: `logs`."""
+    is_json: _builtins.bool
+    """True if the body is JSON, and false if it is Protobuf that is compressed with Snappy."""
+    content_encoding: _builtins.str
+    """The header `Content-Encoding` in lower case, such as `gzip`. Empty: none."""
+    def __init__(
+        self,
+        *,
+        body: _builtins.bytes = ...,
+        topic: _builtins.str = ...,
+        is_json: _builtins.bool = ...,
+        content_encoding: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "content_encoding", b"content_encoding", "is_json", b"is_json", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PushStreamsRequest: _TypeAlias = PushStreamsRequest  # noqa: Y015
+
+@_typing.final
+class PushStreamsResponse(_message.Message):
+    """The result of `PushStreams`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STORED_FIELD_NUMBER: _builtins.int
+    REJECTED_FIELD_NUMBER: _builtins.int
+    FIRST_ERROR_FIELD_NUMBER: _builtins.int
+    stored: _builtins.int
+    """The number of lines that were stored."""
+    rejected: _builtins.int
+    """The number of lines that are invalid, or that the topic can never accept."""
+    first_error: _builtins.str
+    """Why the first of these lines was rejected."""
+    def __init__(
+        self,
+        *,
+        stored: _builtins.int = ...,
+        rejected: _builtins.int = ...,
+        first_error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_error", b"first_error", "rejected", b"rejected", "stored", b"stored"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PushStreamsResponse: _TypeAlias = PushStreamsResponse  # noqa: Y015

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class LineServiceStub(object):
-    """Stores the content of a log file. Every broker serves it for all topics.
+    """Stores log lines. Every broker serves it for all topics.
     """
 
     def __init__(self, channel):
@@ -40,10 +40,15 @@ class LineServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_line__service__pb2.WriteLinesRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_line__service__pb2.WriteLinesResponse.FromString,
                 _registered_method=True)
+        self.PushStreams = channel.unary_unary(
+                '/millstream.v1.LineService/PushStreams',
+                request_serializer=millstream_dot_v1_dot_line__service__pb2.PushStreamsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_line__service__pb2.PushStreamsResponse.FromString,
+                _registered_method=True)
 
 
 class LineServiceServicer(object):
-    """Stores the content of a log file. Every broker serves it for all topics.
+    """Stores log lines. Every broker serves it for all topics.
     """
 
     def WriteLines(self, request, context):
@@ -58,6 +63,17 @@ class LineServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PushStreams(self, request, context):
+        """Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+        `POST /loki/api/v1/push` calls this method.
+
+        Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+        with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LineServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -65,6 +81,11 @@ def add_LineServiceServicer_to_server(servicer, server):
                     servicer.WriteLines,
                     request_deserializer=millstream_dot_v1_dot_line__service__pb2.WriteLinesRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_line__service__pb2.WriteLinesResponse.SerializeToString,
+            ),
+            'PushStreams': grpc.unary_unary_rpc_method_handler(
+                    servicer.PushStreams,
+                    request_deserializer=millstream_dot_v1_dot_line__service__pb2.PushStreamsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_line__service__pb2.PushStreamsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -75,7 +96,7 @@ def add_LineServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class LineService(object):
-    """Stores the content of a log file. Every broker serves it for all topics.
+    """Stores log lines. Every broker serves it for all topics.
     """
 
     @staticmethod
@@ -95,6 +116,33 @@ class LineService(object):
             '/millstream.v1.LineService/WriteLines',
             millstream_dot_v1_dot_line__service__pb2.WriteLinesRequest.SerializeToString,
             millstream_dot_v1_dot_line__service__pb2.WriteLinesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PushStreams(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.LineService/PushStreams',
+            millstream_dot_v1_dot_line__service__pb2.PushStreamsRequest.SerializeToString,
+            millstream_dot_v1_dot_line__service__pb2.PushStreamsResponse.FromString,
             options,
             channel_credentials,
             insecure,

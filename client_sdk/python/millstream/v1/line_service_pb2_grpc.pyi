@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class LineServiceStub:
-    """Stores the content of a log file. Every broker serves it for all topics."""
+    """Stores log lines. Every broker serves it for all topics."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -41,10 +41,17 @@ class LineServiceStub:
     If the topic rejects every entry, the call fails with the first entry's error. It fails with REQUEST_TOO_LARGE, and stores
     nothing, if the text exceeds a limit. After UNAVAILABLE, the first entries may have been stored, and a retry duplicates them.
     """
+    PushStreams: _grpc.UnaryUnaryMultiCallable[_line_service_pb2.PushStreamsRequest, _line_service_pb2.PushStreamsResponse]
+    """Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+    `POST /loki/api/v1/push` calls this method.
+
+    Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+    with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+    """
 
 @_typing.type_check_only
 class LineServiceAsyncStub(LineServiceStub):
-    """Stores the content of a log file. Every broker serves it for all topics."""
+    """Stores log lines. Every broker serves it for all topics."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     WriteLines: _aio.UnaryUnaryMultiCallable[_line_service_pb2.WriteLinesRequest, _line_service_pb2.WriteLinesResponse]  # type: ignore[assignment]
@@ -55,9 +62,16 @@ class LineServiceAsyncStub(LineServiceStub):
     If the topic rejects every entry, the call fails with the first entry's error. It fails with REQUEST_TOO_LARGE, and stores
     nothing, if the text exceeds a limit. After UNAVAILABLE, the first entries may have been stored, and a retry duplicates them.
     """
+    PushStreams: _aio.UnaryUnaryMultiCallable[_line_service_pb2.PushStreamsRequest, _line_service_pb2.PushStreamsResponse]  # type: ignore[assignment]
+    """Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+    `POST /loki/api/v1/push` calls this method.
+
+    Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+    with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+    """
 
 class LineServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Stores the content of a log file. Every broker serves it for all topics."""
+    """Stores log lines. Every broker serves it for all topics."""
 
     @_abc_1.abstractmethod
     def WriteLines(
@@ -71,6 +85,19 @@ class LineServiceServicer(metaclass=_abc_1.ABCMeta):
 
         If the topic rejects every entry, the call fails with the first entry's error. It fails with REQUEST_TOO_LARGE, and stores
         nothing, if the text exceeds a limit. After UNAVAILABLE, the first entries may have been stored, and a retry duplicates them.
+        """
+
+    @_abc_1.abstractmethod
+    def PushStreams(
+        self,
+        request: _line_service_pb2.PushStreamsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_line_service_pb2.PushStreamsResponse, _abc.Awaitable[_line_service_pb2.PushStreamsResponse]]:
+        """Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+        `POST /loki/api/v1/push` calls this method.
+
+        Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+        with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
         """
 
 def add_LineServiceServicer_to_server(servicer: LineServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -65,6 +65,7 @@ APIS = (
     "describe_log_dirs",
     "export_logs",
     "write_lines",
+    "push_streams",
 )
 
 

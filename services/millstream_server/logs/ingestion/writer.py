@@ -117,8 +117,13 @@ class Source(Struct, frozen=True):
     @classmethod
     def of(cls, topic: str, key: bytes | None, headers: Mapping[str, bytes | None]) -> Self:
         """Measure the shared parts. The result may be cached for other requests."""
-        sizes = (len(name.encode()) + len(value or b"") for name, value in headers.items())
-        return cls(topic, key, tuple(headers.items()), len(key or b"") + sum(sizes))
+        return cls.with_headers(topic, key, tuple(headers.items()))
+
+    @classmethod
+    def with_headers(cls, topic: str, key: bytes | None, headers: RecordHeaders) -> Self:
+        """Like ``of``, for headers whose names may repeat."""
+        sizes = [len(name.encode()) + len(value or b"") for name, value in headers]
+        return cls(topic, key, headers, len(key or b"") + sum(sizes))
 
     @property
     def framed_bytes(self) -> int:

@@ -7,11 +7,17 @@ from operator import attrgetter
 
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
+from millstream.v1.line_service_pb2 import (
+    PushStreamsRequest,
+    PushStreamsResponse,
+    WriteLinesRequest,
+    WriteLinesResponse,
+)
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
+from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
 from millstream_server.runtime.rpc.account import BYTES_IN
@@ -28,9 +34,12 @@ _ENTRY_BYTES_MIN = 256
 
 
 class LineServicer:
-    """Serves `WriteLines`."""
+    """Serves `LineService`."""
 
-    def __init__(self, store: LineStore, checker: Converter, registry: CollectorRegistry) -> None:
+    def __init__(
+        self, store: LineStore, checker: Converter, registry: CollectorRegistry, pushes: PushReports
+    ) -> None:
+        self._pushes = pushes
         self._store = store
         self._checker = checker
         entries = Counter(
@@ -57,6 +66,17 @@ class LineServicer:
             response = await writing.run(text, zone, self._store.clock.wall_ms())
         self._stored.inc(response.stored)
         self._rejected.inc(response.rejected)
+        return response
+
+    async def push_streams(
+        self, request: PushStreamsRequest, caller: Caller
+    ) -> PushStreamsResponse:
+        """Store the lines of a request of Loki's push API. Raises ServiceError."""
+        from millstream_server.logs.ingestion.loki.storing import store_push
+
+        response = await store_push(request, caller, self._store, self._checker)
+        self._pushes.stored.inc(response.stored)
+        self._pushes.rejected.inc(response.rejected)
         return response
 
 

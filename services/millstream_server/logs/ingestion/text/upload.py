@@ -7,7 +7,7 @@ another way without duplicates.
 from datetime import UTC, tzinfo
 from urllib.parse import parse_qsl
 
-from millstream.v1.line_service_pb2 import WriteLinesRequest
+from millstream.v1.line_service_pb2 import PushStreamsRequest, WriteLinesRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.encodings import is_binary
@@ -52,7 +52,7 @@ def request_of(query: bytes) -> WriteLinesRequest:
     return request
 
 
-def topic_of(request: WriteLinesRequest) -> str:
+def topic_of(request: WriteLinesRequest | PushStreamsRequest) -> str:
     """Return the topic that a request writes to."""
     return request.topic or _DEFAULT_TOPIC
 

@@ -1,0 +1,1 @@
+"""Receives log lines from the senders of Loki's push API."""

@@ -1,0 +1,49 @@
+"""Decompresses the body of a push, and passes it to its format's decoder. Does no I/O."""
+
+import zlib
+
+import grpc
+
+from millstream.transport.messages import MessageFault
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.loki.json_push import decode_json
+from millstream_server.logs.ingestion.loki.protobuf_push import decode_protobuf
+from millstream_server.logs.ingestion.loki.push import Push, too_large
+from millstream_server.runtime.rpc.encodings import ENCODINGS
+
+DECOMPRESSED_BYTES_MAX = 32 * 1024 * 1024
+_LIMIT = f"{DECOMPRESSED_BYTES_MAX >> 20} MiB after decompression"
+_PROTOBUF = "Protobuf with Snappy (for JSON, send content-type: application/json)"
+
+
+def decode(body: bytes, *, is_json: bool, encoding: str) -> Push:
+    """Decode a body that has this ``content-encoding``. Raises ServiceError."""
+    if encoding and encoding.encode() not in ENCODINGS:
+        known = b", ".join(ENCODINGS).decode()
+        raise ServiceError(Reason.INVALID_REQUEST, f"content-encoding must be one of {known}")
+    try:
+        if encoding:
+            body = _decompressed(body, encoding)
+        if is_json:
+            return decode_json(body)
+        return decode_protobuf(body if "snappy" in encoding else _decompressed(body, "snappy"))
+    except (ValueError, zlib.error) as error:
+        message = f"the body is not a push in {'JSON' if is_json else _PROTOBUF}: {error}"
+        raise ServiceError(Reason.INVALID_REQUEST, message) from None
+
+
+def _decompressed(body: bytes, encoding: str) -> bytes:
+    try:
+        return ENCODINGS[encoding.encode()](body, DECOMPRESSED_BYTES_MAX)
+    except MessageFault as fault:
+        if fault.code is grpc.StatusCode.RESOURCE_EXHAUSTED:
+            raise too_large(_LIMIT) from None
+        if encoding != "deflate":
+            raise ValueError(str(fault)) from None
+    # Senders disagree on whether deflate has zlib's header.
+    inflater = zlib.decompressobj(-zlib.MAX_WBITS)
+    if len(data := inflater.decompress(body, DECOMPRESSED_BYTES_MAX + 1)) > DECOMPRESSED_BYTES_MAX:
+        raise too_large(_LIMIT)
+    if not inflater.eof or inflater.unused_data:
+        raise ValueError("it is not one complete deflate stream")
+    return data

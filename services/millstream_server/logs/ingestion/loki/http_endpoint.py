@@ -1,0 +1,74 @@
+"""Serves ``POST /loki/api/v1/push`` as a call of `PushStreams`.
+
+Senders retry after 429 and 5xx, and drop the batch after any other status. Many of them do so
+without a message, so the node reports every failure too.
+"""
+
+import grpc
+
+from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.loki.push import too_large
+from millstream_server.logs.ingestion.loki.reports import PushReports
+from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
+from millstream_server.logs.ingestion.text.upload import BODY_BYTES_MAX
+from millstream_server.runtime.web.call import WebContext
+from millstream_server.runtime.web.response import JSON, respond_whole
+from millstream_server.runtime.web.statuses import Status
+
+
+class PushTranslation:
+    """Implements ``Translation``. Errors are plain text."""
+
+    def __init__(self, context: WebContext, reports: PushReports) -> None:
+        self._context = context
+        self._reports = reports
+        self._response = PushStreamsResponse()
+
+    def timeout_s(self) -> None:
+        """The route has no header for a timeout."""
+
+    async def request(self, body: bytes) -> bytes:
+        """See ``Translation``."""
+        fields = dict(self._context.request.fields)
+        encoding = fields.get(b"content-encoding", b"").lower().decode("latin-1")
+        return PushStreamsRequest(
+            body=body,
+            topic=_topic_of(fields.get(b"x-scope-orgid", b"").decode("latin-1")),
+            is_json=fields.get(b"content-type", b"").lower().startswith(JSON),
+            content_encoding="" if encoding == "identity" else encoding,
+        ).SerializeToString()
+
+    def begin(self) -> None:
+        """The headers depend on the status."""
+
+    async def send(self, message: bytes) -> None:
+        """See ``Translation``."""
+        self._response.ParseFromString(message)
+
+    def end(self, status: Status) -> None:
+        """See ``Translation``."""
+        context, response = self._context, self._response
+        if response.rejected:  # A retry would be rejected again, and duplicate the other lines.
+            counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
+            status = Status(
+                grpc.StatusCode.INVALID_ARGUMENT, f"{response.first_error} ({counts})", []
+            )
+        elif status.code is grpc.StatusCode.OK:
+            context.exchange.respond(204, context.fields)
+            context.exchange.end(b"")
+            return
+        elif status.code is grpc.StatusCode.RESOURCE_EXHAUSTED and not status.trailers:
+            # The transport's error does not say what to do.
+            status = Status.of(too_large(f"{BODY_BYTES_MAX >> 20} MiB"))
+        http_status, body = http_status_of(status), f"{status.message}\n".encode()
+        self._reports.note_failure(context.request.peer, http_status, status.message)
+        fields = context.fields + retry_fields(http_status, status.proto)
+        respond_whole(context.exchange, http_status, fields, b"text/plain; charset=utf-8", body)
+
+
+def _topic_of(tenant: str) -> str:
+    """Return the topic that ``X-Scope-OrgID`` selects, or nothing for the default topic."""
+    if "|" in tenant:
+        raise ServiceError(Reason.INVALID_REQUEST, "X-Scope-OrgID must name one tenant in a push")
+    return "" if tenant in ("", "fake") else f"logs.{tenant}"

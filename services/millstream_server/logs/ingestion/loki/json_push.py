@@ -1,0 +1,129 @@
+"""Decodes a push in JSON, one entry at a time. This module does no I/O.
+
+A stream has ``stream`` and ``values``, or the older ``labels`` and ``entries``, which
+python-logging-loki sends by default. Other fields are ignored.
+"""
+
+import json
+from typing import Any
+
+from google.protobuf.timestamp_pb2 import Timestamp
+
+from millstream_server.logs.ingestion.loki.push import (
+    Entry,
+    Pairs,
+    Push,
+    checked_time,
+    parse_labels,
+)
+from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
+
+_parse = json.JSONDecoder(strict=False).decode
+
+
+def decode_json(body: bytes) -> Push:
+    """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
+    push, cursor, has_streams = Push(len(body)), JsonCursor(body), False
+    for name in cursor.names():
+        push.count_part()
+        if name != "streams":
+            cursor.value()
+            continue
+        has_streams = True
+        for _ in cursor.elements():
+            push.count_part()
+            _add_stream(push, cursor)
+    cursor.end()
+    if not has_streams:
+        raise ValueError('it has no field "streams"')
+    return push
+
+
+def _add_stream(push: Push, cursor: JsonCursor) -> None:
+    labels, entries, has_entries = None, [], False
+    for name in cursor.names():
+        if name in ("values", "entries") and not has_entries:
+            has_entries, entries = True, _entries(push, cursor)
+            continue
+        if name in ("values", "entries"):
+            raise ValueError("a stream has two lists of entries")
+        push.count_part()
+        text = cursor.value()
+        if name == "stream" or (name == "labels" and labels is None):
+            labels = text
+    if not has_entries:
+        raise ValueError('a stream has no field "values"')
+    try:
+        push.add(() if labels is None else _labels(push, _parsed(labels)), entries)
+    except ValueError as problem:
+        push.reject(len(entries), problem)
+
+
+def _entries(push: Push, cursor: JsonCursor) -> list[Entry]:
+    entries = []
+    for _ in cursor.elements():
+        push.count_part()
+        text = cursor.value()
+        try:
+            entries.append(_entry(push, _parsed(text)))
+        except ValueError as problem:
+            push.reject(1, problem)
+    return entries
+
+
+def _entry(push: Push, value: Any) -> Entry:
+    match value:
+        case [str() | int() as time, str(line), *rest] if str(time).isdecimal() and len(rest) <= 1:
+            metadata = _pairs(push, rest[0]) if rest else ()
+            return Entry(checked_time(int(time)), _encoded(line), metadata)
+        case {"ts": str(time), "line": str(line)}:
+            return Entry(checked_time(_of_rfc_3339(time)), _encoded(line))
+    raise ValueError('an entry must be ["NANOSECONDS", "LINE"], optionally with a metadata object')
+
+
+def _of_rfc_3339(text: str) -> int:
+    time = Timestamp()
+    try:
+        time.FromJsonString(text)
+        return time.ToNanoseconds()
+    except (ValueError, OverflowError):
+        raise ValueError(f"the time {text!r:.50} is not in the format of RFC 3339") from None
+
+
+def _labels(push: Push, value: Any) -> Pairs:
+    if isinstance(value, str):
+        return push.pairs(parse_labels(_encoded(value)))
+    return _pairs(push, value)
+
+
+def _pairs(push: Push, value: Any) -> Pairs:
+    if not value:
+        return ()
+    if not isinstance(value, dict):
+        raise ValueError('labels and metadata must be objects, such as {"name": "value"}')
+    return push.pairs((_encoded(name), _encoded(one)) for name, one in value.items())
+
+
+def _parsed(text: memoryview) -> Any:
+    if len(text) > PARSED_BYTES_MAX:
+        raise ValueError(f"an entry or its labels have more than {PARSED_BYTES_MAX} bytes")
+    try:
+        return _parse(str(text, "utf-8", "surrogateescape"))
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"an entry or its labels are not valid JSON: {error}") from None
+
+
+def _encoded(value: Any) -> bytes:
+    """Return a string with its original bytes, and any other value as JSON: logging libraries pass
+    on the numbers and objects that a program gives them."""
+    if value is None:
+        return b""
+    try:
+        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    except RecursionError:
+        raise ValueError("a label or a metadata value is nested too deeply") from None
+    try:
+        return text.encode(errors="surrogateescape")
+    except UnicodeEncodeError:  # JavaScript may truncate a string within a surrogate pair.
+        return text.encode(errors="backslashreplace")

@@ -1,0 +1,29 @@
+"""Counts pushed lines, and logs failed pushes."""
+
+import time
+
+import structlog
+from prometheus_client import CollectorRegistry, Counter
+
+from millstream_server.runtime.rpc.refused_peers import LogLimiter
+
+_log = structlog.get_logger()
+
+
+class PushReports:
+    """Reports the pushes of all listeners of a node."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        self._limiter = LogLimiter(time.monotonic, distinct_max=20, duplicates_max=1)
+        lines = Counter(
+            "millstream_loki_pushed_lines",
+            "Lines in completed requests to /loki/api/v1/push, by result: stored or rejected.",
+            ("result",),
+            registry=registry,
+        )
+        self.stored, self.rejected = lines.labels("stored"), lines.labels("rejected")
+
+    def note_failure(self, peer: str, http_status: int, reason: str) -> None:
+        """Log a push that failed completely or in part."""
+        if self._limiter.admits(reason):
+            _log.warning("Loki push failed", peer=peer, status=http_status, reason=reason)

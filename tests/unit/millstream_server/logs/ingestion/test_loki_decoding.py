@@ -1,0 +1,128 @@
+"""The decoding of Loki's pushes."""
+
+import gzip
+import zlib
+
+import pytest
+
+from millstream.record import compression
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.loki import push as limits
+from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX, decode
+from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, Entry, Stream
+from tests.cluster.loki_pushes import as_json, as_protobuf
+
+NOW = 1_767_323_045_123_456_789
+GOOD = ({"app": 'caf\xe9 "a",\n\\'}, [(NOW, " a\n", {"id": "7"}), (NOW + 1, "")])
+DECODED = Stream(tuple(GOOD[0].items()), [Entry(NOW, b" a\n", (("id", "7"),)), Entry(NOW + 1, b"")])
+COMPRESSORS = [
+    ("gzip", gzip.compress),
+    ("deflate", zlib.compress),
+    ("deflate", lambda data: zlib.compress(data, wbits=-15)),
+]
+SNAPPY = ("snappy", lambda data: compression.compress(compression.SNAPPY, data))
+in_both_formats = pytest.mark.parametrize("encode", [as_json, as_protobuf])
+
+
+def decoded(encode, *streams):
+    return decode(encode(*streams), is_json=encode is as_json, encoding="")
+
+
+def of_json(stream):
+    return decode(b'{"streams": [%s]}' % stream, is_json=True, encoding="")
+
+
+@in_both_formats
+@pytest.mark.parametrize(("encoding", "compress"), [("", bytes), *COMPRESSORS])
+def test_every_format_and_encoding_gives_the_same_streams(encode, encoding, compress):
+    push = decode(compress(encode(GOOD)), is_json=encode is as_json, encoding=encoding)
+    assert (push.streams, push.rejected) == ([DECODED], 0)
+
+
+def test_protobuf_may_declare_its_snappy_compression():
+    assert decode(as_protobuf(GOOD), is_json=False, encoding="snappy").streams == [DECODED]
+
+
+def test_labels_have_the_escapes_of_go_and_may_have_quoted_names():
+    text = r'{ a = "\303\xa9\u00e9\U0001F600\t", "b.c"="C:\Users", }'
+    [stream] = decoded(as_protobuf, (text, [(NOW, "")])).streams
+    assert stream.labels == (("a", "éé\U0001f600\t"), ("b.c", r"C:\Users"))
+
+
+def test_a_line_that_is_not_utf_8_keeps_its_bytes():
+    expected = [Stream((), [Entry(NOW, b"caf\xe9")])]
+    assert decoded(as_protobuf, ({}, [(NOW, b"caf\xe9")])).streams == expected
+    assert of_json(b'{"values": [["%d", "caf\xe9"]]}' % NOW).streams == expected
+
+
+def test_json_may_have_extra_fields_half_a_surrogate_pair_and_values_that_are_not_strings():
+    push = of_json(rb'{"values": [[%d, "\ud83d", {"a": [1]}]], "x": 1, "stream": {"b": 2}}' % NOW)
+    assert push.streams == [Stream((("b", "2"),), [Entry(NOW, rb"\ud83d", (("a", "[1]"),))])]
+
+
+def test_the_older_json_format_keeps_the_nanoseconds():
+    entry = b'{"ts": "2026-01-02T04:04:05.123456789+01:00", "line": "a"}'
+    push = of_json(rb'{"labels": "{a=\"b\"}", "entries": [%s]}' % entry)
+    assert push.streams == [Stream((("a", "b"),), [Entry(NOW, b"a")])]
+
+
+@in_both_formats
+@pytest.mark.parametrize(
+    ("labels", "entry", "problem"),
+    [
+        ({}, (NOW // 10**6, "a"), "send nanoseconds"),
+        ({}, (2**63, "a"), "send nanoseconds"),
+        ({}, (NOW, "a", {"": "b"}), "has no name"),
+        ({f"a{n}": "b" for n in range(PAIRS_MAX + 1)}, (NOW, "a"), "more than 256 labels"),
+        ('{a=~"b"}', (NOW, "a"), "do not have the form"),
+        ('{a="b" c="d"}', (NOW, "a"), "do not have the form"),
+    ],
+)
+def test_an_invalid_line_is_counted_and_the_others_are_kept(encode, labels, entry, problem):
+    push = decoded(encode, (labels, [entry]), GOOD)
+    assert (push.streams, push.rejected) == ([DECODED], 1)
+    assert problem in push.first_problem
+
+
+@pytest.mark.parametrize(
+    "entry", [b"7", b'["noon", "a"]', b"[tru]", b"[" * 9_999 + b"]" * 9_999], ids=len
+)
+def test_an_entry_of_the_wrong_form_does_not_affect_its_stream(entry):
+    push = of_json(b'{"values": [%s, ["%d", "a"]]}' % (entry, NOW))
+    assert (push.streams, push.rejected) == ([Stream((), [Entry(NOW, b"a")])], 1)
+
+
+@pytest.mark.parametrize(
+    ("body", "is_json", "encoding", "problem"),
+    [
+        (b'{"message": "a"}', True, "", 'no field "streams"'),
+        (b'{"streams": [{"value": []}]}', True, "", 'no field "values"'),
+        (b'{"streams": [', True, "", "not a push in JSON"),
+        (b'{"streams": []}', False, "", "send content-type: application/json"),
+        (b'{"streams": []}', True, "deflate", "not a push in JSON"),
+        (b"", True, "br", "content-encoding must be"),
+    ],
+)
+def test_a_malformed_body_is_rejected(body, is_json, encoding, problem):
+    with pytest.raises(ServiceError, match=problem) as raised:
+        decode(body, is_json=is_json, encoding=encoding)
+    assert raised.value.reason == Reason.INVALID_REQUEST
+
+
+@pytest.mark.parametrize(("encoding", "compress"), [SNAPPY, *COMPRESSORS])
+def test_a_body_may_not_expand_beyond_the_limit(encoding, compress):
+    with pytest.raises(ServiceError, match="MiB after decompression"):
+        decode(compress(bytes(DECOMPRESSED_BYTES_MAX + 1)), is_json=True, encoding=encoding)
+
+
+@in_both_formats
+def test_long_labels_may_not_be_repeated_without_limit(encode):
+    with pytest.raises(ServiceError, match="counted once per line"):
+        decoded(encode, ({"a": "b" * 60_000}, [(NOW, "")] * 5_000))
+
+
+@in_both_formats
+def test_the_number_of_entries_is_limited(encode, monkeypatch):
+    monkeypatch.setattr(limits, "PARTS_MAX", 100)
+    with pytest.raises(ServiceError, match="exceeds 100 streams, entries"):
+        decoded(encode, ({}, [(NOW, "")] * 100))
