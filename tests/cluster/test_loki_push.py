@@ -58,11 +58,10 @@ def test_a_tenant_that_names_no_single_topic_is_rejected(address, tenant):
 
 
 @pytest.mark.parametrize("valid", [0, 2])
-def test_rejected_lines_are_reported_and_the_others_are_stored(address, valid):
+def test_a_push_fails_only_if_all_its_lines_are_rejected(address, valid):
     body = as_json(({"valid": valid}, [(NOW, "x" * 3_000), (7, "old"), *[(NOW, "a")] * valid]))
     status, text = push(address, body, {"X-Scope-OrgID": "strict"})
-    assert status == 400
-    assert f"lines stored: {valid}, rejected: 2" in text
+    assert (status, "send nanoseconds" in text) == ((204, False) if valid else (400, True))
     assert len(hits(address, f"valid={valid}")) == valid
 
 

@@ -2,6 +2,9 @@
 
 Senders retry after 429 and 5xx, and drop the batch after any other status. Many of them do so
 without a message, so the node reports every failure too.
+
+A push succeeds even if some of its lines are rejected. winston-loki retries after every error, and
+would duplicate the other lines forever.
 """
 
 import grpc
@@ -49,11 +52,8 @@ class PushTranslation:
     def end(self, status: Status) -> None:
         """See ``Translation``."""
         context, response = self._context, self._response
-        if response.rejected:  # A retry would be rejected again, and duplicate the other lines.
-            counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
-            status = Status(
-                grpc.StatusCode.INVALID_ARGUMENT, f"{response.first_error} ({counts})", []
-            )
+        if response.rejected and not response.stored:
+            status = Status(grpc.StatusCode.INVALID_ARGUMENT, response.first_error, [])
         elif status.code is grpc.StatusCode.OK:
             context.exchange.respond(204, context.fields)
             context.exchange.end(b"")

@@ -5,6 +5,7 @@ import time
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
+from millstream.v1.line_service_pb2 import PushStreamsResponse
 from millstream_server.runtime.rpc.refused_peers import LogLimiter
 
 _log = structlog.get_logger()
@@ -21,9 +22,16 @@ class PushReports:
             ("result",),
             registry=registry,
         )
-        self.stored, self.rejected = lines.labels("stored"), lines.labels("rejected")
+        self._stored, self._rejected = lines.labels("stored"), lines.labels("rejected")
+
+    def note_result(self, peer: str, result: PushStreamsResponse) -> None:
+        """Count the lines of a completed push, and log those that were rejected."""
+        self._stored.inc(result.stored)
+        self._rejected.inc(result.rejected)
+        if result.rejected and self._limiter.admits(reason := result.first_error):
+            _log.warning("Loki lines rejected", peer=peer, lines=result.rejected, reason=reason)
 
     def note_failure(self, peer: str, http_status: int, reason: str) -> None:
-        """Log a push that failed completely or in part."""
+        """Log a push that failed."""
         if self._limiter.admits(reason):
             _log.warning("Loki push failed", peer=peer, status=http_status, reason=reason)

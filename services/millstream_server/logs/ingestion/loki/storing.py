@@ -56,7 +56,7 @@ async def _write(writer: LineWriter, topic: str, stream: Stream) -> None:
     if isinstance(target, ServiceError):
         if target.reason not in _MISSING_TOPIC:
             raise target
-        hint = f"create the topic with 'millstream topics create {topic}'"
+        hint = f"create the topic with 'millstream topic create {topic}'"
         raise ServiceError(Reason.UNAVAILABLE, f"{target.message}; {hint}")
     pushed = PushedStream(dict(stream.labels))
     for entry in stream.entries:

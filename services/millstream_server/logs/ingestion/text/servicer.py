@@ -75,8 +75,7 @@ class LineServicer:
         from millstream_server.logs.ingestion.loki.storing import store_push
 
         response = await store_push(request, caller, self._store, self._checker)
-        self._pushes.stored.inc(response.stored)
-        self._pushes.rejected.inc(response.rejected)
+        self._pushes.note_result(caller.address, response)
         return response
 
 

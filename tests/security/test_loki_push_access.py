@@ -1,0 +1,57 @@
+"""Credentials, ACLs, quotas and missing topics on Loki's push route."""
+
+import time
+from base64 import b64encode
+
+import pytest
+
+from millstream.v1 import security_service_pb2 as pb
+from tests.cluster.loki_pushes import as_json, push
+from tests.security.secured import acl, secured_cluster
+
+BODY = as_json(({"app": "shop"}, [(time.time_ns(), "line")]))
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    config = {"auto.create.topics.enable": "false", "log.topics": "logs,logs.creatable"}
+    with secured_cluster(tmp_path_factory.mktemp("push"), config=config) as running:
+        running.create_topic("logs")
+        running.create_topic("logs.a")
+        yield running
+
+
+def push_as(secured, token, tenant=""):
+    headers = {"Authorization": f"Bearer {token}", "X-Scope-OrgID": tenant}
+    return push(secured.addresses[0], BODY, headers)
+
+
+def test_a_push_needs_valid_credentials(secured):
+    secured.set_password("ann", "correct horse")
+    secured.add_acls(acl("ann", "WRITE", "topic:logs"))
+    for login, status in ((b"ann:correct horse", 204), (b"ann:wrong", 401)):
+        headers = {"Authorization": b"Basic " + b64encode(login)}
+        assert push(secured.addresses[0], BODY, headers)[0] == status
+    assert push(secured.addresses[0], BODY)[0] == 401
+
+
+def test_a_tenant_grants_no_access(secured):
+    token = secured.token("team-a", ("WRITE", "topic:logs.a"))
+    assert [push_as(secured, token, tenant)[0] for tenant in ("a", "b", "")] == [204, 403, 403]
+
+
+@pytest.mark.parametrize("tenant", ["creatable", "other"])
+def test_a_sender_is_asked_to_retry_until_its_topic_exists(secured, tenant):
+    token = secured.token(tenant, ("WRITE", f"topic:logs.{tenant}"))
+    status, text = push_as(secured, token, tenant)
+    assert status == 503
+    assert f"millstream topic create logs.{tenant}" in text
+    secured.create_topic(f"logs.{tenant}")
+    assert push_as(secured, token, tenant)[0] == 204
+
+
+def test_a_sender_that_exceeds_its_quota_is_asked_to_retry(secured):
+    token = secured.token("slow", ("WRITE", "topic:logs"))
+    quota = {"entity": pb.QuotaEntity(user="slow"), "set": {"producer_byte_rate": 0.001}}
+    secured.admin.security.AlterQuotas(pb.AlterQuotasRequest(**quota))
+    assert [push_as(secured, token)[0] for _ in range(2)] == [204, 429]
