@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&millstream/v1/loki_query_service.proto\x12\rmillstream.v1\"a\n\x10QueryLokiRequest\x12\r\n\x05route\x18\x01 \x01(\t\x12\x12\n\nparameters\x18\x02 \x01(\x0c\x12\x0f\n\x07tenants\x18\x03 \x01(\t\x12\x19\n\x11\x63\x61tegorize_labels\x18\x04 \x01(\x08\"!\n\x11QueryLokiResponse\x12\x0c\n\x04json\x18\x01 \x01(\x0c\x32\x64\n\x10LokiQueryService\x12P\n\tQueryLoki\x12\x1f.millstream.v1.QueryLokiRequest\x1a .millstream.v1.QueryLokiResponse0\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&millstream/v1/loki_query_service.proto\x12\rmillstream.v1\"a\n\x10QueryLokiRequest\x12\r\n\x05route\x18\x01 \x01(\t\x12\x12\n\nparameters\x18\x02 \x01(\x0c\x12\x0f\n\x07tenants\x18\x03 \x01(\t\x12\x19\n\x11\x63\x61tegorize_labels\x18\x04 \x01(\x08\"!\n\x11QueryLokiResponse\x12\x0c\n\x04json\x18\x01 \x01(\x0c\x32i\n\x10LokiQueryService\x12U\n\tQueryLoki\x12\x1f.millstream.v1.QueryLokiRequest\x1a .millstream.v1.QueryLokiResponse\"\x03\x90\x02\x01\x30\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,10 +32,12 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream.v1.loki_query_se
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\021dev.millstream.v1P\001Z0millstream.dev/sdk/go/millstream/v1;millstreamv1'
+  _globals['_LOKIQUERYSERVICE'].methods_by_name['QueryLoki']._loaded_options = None
+  _globals['_LOKIQUERYSERVICE'].methods_by_name['QueryLoki']._serialized_options = b'\220\002\001'
   _globals['_QUERYLOKIREQUEST']._serialized_start=57
   _globals['_QUERYLOKIREQUEST']._serialized_end=154
   _globals['_QUERYLOKIRESPONSE']._serialized_start=156
   _globals['_QUERYLOKIRESPONSE']._serialized_end=189
   _globals['_LOKIQUERYSERVICE']._serialized_start=191
-  _globals['_LOKIQUERYSERVICE']._serialized_end=291
+  _globals['_LOKIQUERYSERVICE']._serialized_end=296
 # @@protoc_insertion_point(module_scope)
