@@ -13,10 +13,6 @@ from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.authenticator import Authenticator
 from millstream_server.security.authentication.password_logins import UserCredential
 from millstream_server.security.authentication.scram_exchange import ScramExchange
-from millstream_server.security.authentication.tokens import token_id_of
-
-#: With this user name, PLAIN accepts the token of any user as the password.
-_ANY_USER = "token"
 
 
 class Mechanism(Protocol):
@@ -34,13 +30,7 @@ class _Plain:
 
     async def step(self, message: bytes) -> tuple[bytes, Login | None]:
         user, password = parse_plain(message)
-        if user != _ANY_USER and token_id_of(password) is None:
-            passwords = self._authenticator.passwords
-            return b"", await passwords.with_password(self._caller, user, password)
-        login = await self._authenticator.with_token(self._caller, password)
-        if user not in (_ANY_USER, login.user):
-            raise ValueError(f"the user name must be the token's user or '{_ANY_USER}'")
-        return b"", login
+        return b"", await self._authenticator.with_name(self._caller, user, password)
 
 
 class _Scram:

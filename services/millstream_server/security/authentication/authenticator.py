@@ -32,6 +32,8 @@ NEEDS_TLS = (
 )
 # Kafka's Java client converts the lifetime of a login to nanoseconds, which must fit into 64 bits.
 _LIFETIME_MS_MAX = 100 * 365 * 86_400_000
+# With this user name, the token of any user is accepted as the password.
+_ANY_USER = "token"
 _NO_CREDENTIALS = (
     "this cluster requires credentials (authentication.mode=required), and the client sent none: "
     "use a token, a user name and a password, or a client certificate"
@@ -80,7 +82,20 @@ class Authenticator:
             return await self.with_token(caller, secret)
         if not self.is_private(caller):
             raise self.failure(caller, "password", "", NEEDS_TLS)
-        return await self.passwords.with_password(caller, user, secret)
+        try:
+            return await self.with_name(caller, user, secret)
+        except ValueError as error:
+            raise self.failure(caller, "token", "", str(error)) from None
+
+    async def with_name(self, caller: Caller, user: str, secret: str) -> Login:
+        """Verify a user name with a password or a token, because many clients have no setting for
+        a token. Raises ValueError if the token belongs to another user."""
+        if user != _ANY_USER and token_id_of(secret) is None:
+            return await self.passwords.with_password(caller, user, secret)
+        login = await self.with_token(caller, secret)
+        if user not in (_ANY_USER, login.user):
+            raise ValueError(f"the user name must be the token's user or '{_ANY_USER}'")
+        return login
 
     def without_credentials(self, caller: Caller) -> Login | None:
         """Return the login of the caller's certificate, or None for an anonymous caller."""
