@@ -101,6 +101,7 @@ CASES = {
     "SaveSearch": ({"search": {"topics": ["a"]}}, [("READ", A)]),
     "DeleteAlertRule": ({}, []),
     "MuteAlertRule": ({}, []),
+    "QueryLoki": ({"route": "labels"}, []),
     "ListAlerts": ({}, []),
     "ListAlertHistory": ({}, []),
     "PlanErasure": ({"topics": ["a"]}, [("DELETE", A), ("READ", A)]),

@@ -1,0 +1,88 @@
+"""Loki's query routes need a login, and show only the topics that the caller may read."""
+
+from base64 import b64encode
+from functools import partial
+
+import pytest
+
+from tests.cluster.loki_queries import get, request
+from tests.cluster.uploads import post
+from tests.security.secured import secured_cluster
+
+ALL = '{service_name=~".+"}'
+
+
+def bearer(token):
+    return {"authorization": f"Bearer {token}"}
+
+
+def basic(user, password):
+    return {"authorization": "Basic " + b64encode(f"{user}:{password}".encode()).decode()}
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    with secured_cluster(tmp_path_factory.mktemp("loki")) as secured:
+        for name in ("open", "secret"):
+            secured.create_topic(f"logs.{name}")
+            query = f"topic=logs.{name}&service={name}"
+            assert post(secured.addresses[0], query, name, bearer(secured.admin_token))[0] == 200
+        yield secured
+
+
+@pytest.fixture(scope="module")
+def token(secured):
+    return secured.token("reader", ("READ", "topic:logs.open"))
+
+
+@pytest.fixture
+def ask(secured, token):
+    return partial(get, secured.addresses[0], headers=bearer(token))
+
+
+@pytest.mark.parametrize("route", ["query_range", "label/topic/values", "status/buildinfo"])
+def test_a_query_needs_a_login_that_browsers_do_not_remember(ask, route):
+    for headers in ({}, bearer("wrong")):
+        reply = ask(route, headers=headers, query=ALL)
+        assert (reply.status, reply.headers["www-authenticate"]) == (401, "Bearer")
+
+
+def test_readiness_needs_no_login(secured):
+    assert request(secured.addresses[0], "GET", "/ready").status == 200
+
+
+def test_basic_credentials_hold_a_password_or_a_token(secured, token, ask):
+    secured.set_password("reader", "a long password")
+    for login in (("reader", "a long password"), ("reader", token), ("token", token)):
+        assert ask("query_range", headers=basic(*login), query=ALL).lines == ["open"]
+    assert ask("labels", headers=basic("admin", token)).status == 401
+
+
+def test_the_first_request_of_a_connection_keeps_its_long_url(ask):
+    assert ask("query_range", query=f'{ALL} != "{"x" * 500}"').lines == ["open"]
+
+
+def test_permissions_filter_lines_counts_and_lists(secured, ask):
+    values = partial(ask, "label/service_name/values")
+    assert values(headers=bearer(secured.admin_token)).data == ["open", "secret"]
+    assert values().data == ["open"]
+    assert ask("query_range", query='{topic=~".+"}').lines == ["open"]
+    assert ask("label/topic/values").data == ["logs.open"]
+    assert [series["topic"] for series in ask("series").data] == ["logs.open"]
+    assert ask("index/stats", query=ALL).json["entries"] == 1
+    [(_, [_, count])] = ask("query", query=f"sum(count_over_time({ALL}[1h]))").result("vector")
+    assert count == "1"
+
+
+def test_naming_a_forbidden_topic_or_tenant_grants_nothing(token, ask):
+    tenant = bearer(token) | {"X-Scope-OrgID": "secret"}
+    assert ask("query_range", query='{topic="logs.secret"}').lines == []
+    assert ask("query_range", headers=tenant, query=ALL).lines == []
+    assert ask("labels", headers=tenant).data == []
+
+
+@pytest.mark.parametrize(
+    "page", [{"origin": "https://foreign.example"}, {"sec-fetch-site": "cross-site"}]
+)
+def test_a_foreign_page_cannot_use_a_login(token, ask, page):
+    assert ask("labels", headers=bearer(token) | page).status == 403
