@@ -96,6 +96,11 @@ def _scan_segment(
         if request.standing:
             steps = partial(sealed_steps, segment, source.numbers)
             return shared_scan(source, request, is_late, steps)
+        if request.streams:
+            from millstream_server.logs.queries.logql.streams.sealed_source import StreamSource
+
+            listed = StreamSource(segment, request)
+            return scan(listed, request, is_late, listed.collector)
         return scan(source, request, is_late)
     except NotCachedError as error:
         if error.missing.is_index:
