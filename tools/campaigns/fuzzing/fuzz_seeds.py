@@ -27,6 +27,7 @@ from tools.campaigns.fuzzing import (
     fuzzed_jwt,
     fuzzed_kafka,
     fuzzed_logins,
+    fuzzed_logql,
     fuzzed_logs,
     fuzzed_ports,
     fuzzed_sealing,
@@ -122,6 +123,7 @@ SEEDS = {
         'level>=warn (a.b=x* OR NOT n<5.0 OR "é/b") message~^ti.e tags!=c e=*\n'
         '{"level": "ERROR", "a": {"b": "xy"}, "n": 1, "message": "t\\u0069me", "e": ["\\u00e9"]}'
     ).encode(),
+    "logql": fuzzed_logql.SEED,
     "jwt": fuzzed_jwt.SEED,
     "kafka_requests": fuzzed_kafka.good_requests(),
     "kafka_records": fuzzed_kafka.good_records(),
