@@ -250,6 +250,19 @@ tests:
       - {eval_time: 15m, expr: *firing, exp_samples: []}
       - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamOtlpLogsRejected"}', value: 1}]}
 
+  - name: MillstreamLokiLinesRejected, for one line and for one push
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_loki_pushed_lines_total{result="rejected",cluster="a",instance="one"}', values: "0x2 1x30"}
+      - {series: 'millstream_loki_rejected_pushes_total{cluster="a",instance="one"}', values: "0x16 1x15"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: *firing, exp_samples: []}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamLokiLinesRejected"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}
+      - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamLokiLinesRejected"}', value: 1}]}
+
   - name: MillstreamSyslogDropped, for one message
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ log file is rotated, after the node is killed, and after its own restart during 
 node then starts again, and Search must find every line with the expected fields.
 
 The recipe ``ship-stack`` runs afterwards: ``millstream ship`` follows nginx, PostgreSQL and Redis.
+The recipe ``loki`` installs and runs the logging libraries that use Loki's push API.
 
 The programs come from PATH, and the recipes of a missing program are skipped. ONLY selects recipes
 by their names or prefixes, with commas between them. A missing program is then an error.
@@ -28,12 +29,17 @@ import millstream
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import print_result, progress
+from tools.shippers.loki import scenario as loki_scenario
+from tools.shippers.loki import senders as loki_senders
 from tools.shippers.recipes import RECIPES
 from tools.shippers.shipper import Search, Shipper, fields_of
 from tools.shippers.stack import scenario as stack_scenario
 from tools.shippers.stack.servers import missing_programs
 
-_STACK = "ship-stack"
+_SCENARIOS = {
+    "ship-stack": (missing_programs, stack_scenario.passes),
+    "loki": (loki_senders.missing_programs, loki_scenario.passes),
+}
 _TOPICS = ["otlp-logs", "syslog"]
 _ARRIVAL_TIMEOUT_S = 60.0
 # Long enough for each shipper to read its lines and to fail to send them several times.
@@ -132,7 +138,7 @@ def _run(programs: dict[str, str]) -> dict[str, Any]:
 def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop the processes.
     only = tuple(filter(None, os.environ.get("ONLY", "").split(",")))
-    known = [*RECIPES, _STACK]
+    known = [*RECIPES, *_SCENARIOS]
     for prefix in only:
         if not any(name.startswith(prefix) for name in known):
             progress(f"ONLY: unknown {prefix}; known: {', '.join(known)}")
@@ -142,17 +148,21 @@ def main() -> int:
     skipped = [name for name in chosen if name not in programs]
     for program in sorted({RECIPES[name].program for name in skipped}):
         progress(f"skipping the recipes for {program}, which is not in PATH")
-    has_stack = _STACK.startswith(only or "")
-    if has_stack and (missing := missing_programs()):
-        progress(f"skipping {_STACK}, which needs {', '.join(missing)}")
-        skipped.append(_STACK)
-        has_stack = False
+    scenarios = {}
+    for name, (missing_for, passes) in _SCENARIOS.items():
+        if not name.startswith(only or ""):
+            continue
+        if missing := missing_for():
+            progress(f"skipping {name}, which needs {', '.join(missing)}")
+            skipped.append(name)
+        else:
+            scenarios[name] = passes
     if only and skipped:
         return 1
     result = _run(programs) if programs else {}
-    if has_stack and not stack_scenario.passes():
-        result.setdefault("failed", []).append(_STACK)
-    print_result({"recipes": len(programs) + has_stack, **result, "skipped": skipped})
+    if failed := [name for name, passes in scenarios.items() if not passes()]:
+        result.setdefault("failed", []).extend(failed)
+    print_result({"recipes": len(programs) + len(scenarios), **result, "skipped": skipped})
     return int(bool(result.get("failed") or result.get("strays")))
 
 

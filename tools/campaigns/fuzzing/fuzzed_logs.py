@@ -1,13 +1,15 @@
-"""Checks of the code that receives log lines: syslog, plain HTTP, and the entries of ``ship``."""
+"""Checks of the code that receives log lines: syslog, plain HTTP, Loki's push, and ``ship``."""
 
 import gzip
 import zlib
 from contextlib import suppress
 from datetime import UTC
 
+from millstream.record import compression
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.ingestion.loki.decoding import decode
 from millstream_server.logs.ingestion.syslog.framing import Framer, NotSyslogError
 from millstream_server.logs.ingestion.syslog.messages import (
     AHEAD_MS_MAX,
@@ -15,6 +17,8 @@ from millstream_server.logs.ingestion.syslog.messages import (
     convert,
 )
 from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.line.streams import PushedStream, pushed_nanos
+from tests.cluster.loki_pushes import as_json, as_protobuf
 from tests.log_formats import SAMPLES
 
 # The limit is small, so that inputs of a few kilobytes reach it.
@@ -37,6 +41,13 @@ ENTRIES_SEED = (
     b"2026-01-02T03:04:05.1Z stderr P a\n2026-01-02T03:04:05.2Z stderr F b\nweb-1  | line"
 )
 UPLOAD_SEED = b"topic=a&service=%C3%A9&host=b&timezone=Europe/Berlin\n" + gzip.compress(b"a\nb\n")
+_STREAM = ({"app": "caf\xe9\n"}, [(_NOW_MS * 10**6 + 7, "line", {"detected_level": "warn"})])
+PUSH_SEEDS = [
+    as_json(_STREAM),
+    compression.decompress(compression.SNAPPY, as_protobuf(_STREAM), _BYTES_MAX),
+    zlib.compress(as_json(_STREAM), wbits=-15),
+    b'{"streams":[{"labels":"{}","entries":[{"ts":"2026-01-02T03:04:05.6+01:00","line":"a"}]}]}',
+]
 FORMAT_SEEDS = [sample.text.encode() for sample in SAMPLES]
 
 
@@ -73,6 +84,28 @@ def check_upload(data: bytes) -> None:
         upload.zone_of(request)
     with suppress(ServiceError):
         assert len(upload.checked_text(body)) <= upload.TEXT_BYTES_MAX
+
+
+def check_push(data: bytes) -> None:
+    """In each format, a push is rejected, or its lines can be stored with their times."""
+    for body, is_json, encoding in (
+        (data, True, ""),
+        (data, True, "deflate"),
+        (data, False, ""),
+        (compression.compress(compression.SNAPPY, data), False, ""),
+    ):
+        try:
+            push = decode(body, is_json=is_json, encoding=encoding)
+        except ServiceError as error:
+            error.message.encode()
+            continue
+        assert bool(push.rejected) == bool(push.first_problem.encode())
+        for stream in push.streams:
+            pushed = PushedStream(dict(stream.labels))
+            for entry in stream.entries:
+                timestamp_ms, nanos = divmod(entry.time_ns, 10**6)
+                assert 0 <= timestamp_ms <= TIMESTAMP_MS_MAX
+                assert pushed_nanos(pushed.headers(nanos, entry.metadata)) == nanos
 
 
 def check_entries(data: bytes) -> None:

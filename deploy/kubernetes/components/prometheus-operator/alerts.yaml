@@ -194,6 +194,12 @@ spec:
           annotations:
             summary: "{{ $labels.instance }} has rejected OTLP logs that exporters do not send again: these lines are lost."
             action: "Read the sender and the reason in the node's log lines 'OTLP export rejected' and 'OTLP records rejected'."
+        - alert: MillstreamLokiLinesRejected
+          expr: increase(millstream_loki_rejected_pushes_total[10m]) + ignoring (result) increase(millstream_loki_pushed_lines_total{result="rejected"}[10m]) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.instance }} has rejected lines that Loki's senders do not send again: these lines are lost."
+            action: "Read the sender and the reason in the node's log lines 'Loki push failed' and 'Loki lines rejected'."
         - alert: MillstreamSyslogDropped
           expr: increase(millstream_syslog_dropped_messages_total[10m]) > 0
           labels: {severity: warning}

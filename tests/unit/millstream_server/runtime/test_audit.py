@@ -32,6 +32,7 @@ EVERYDAY = {
     "Produce",
     "Publish",
     "WriteLines",
+    "PushStreams",
     "Session",
     "CommitOffsets",
     "CommitTransactionOffsets",

@@ -23,6 +23,11 @@ class PushReports:
             registry=registry,
         )
         self._stored, self._rejected = lines.labels("stored"), lines.labels("rejected")
+        self._dropped = Counter(
+            "millstream_loki_rejected_pushes",
+            "Requests to /loki/api/v1/push that failed with a status that senders do not retry.",
+            registry=registry,
+        )
 
     def note_result(self, peer: str, result: PushStreamsResponse) -> None:
         """Count the lines of a completed push, and log those that were rejected."""
@@ -32,6 +37,8 @@ class PushReports:
             _log.warning("Loki lines rejected", peer=peer, lines=result.rejected, reason=reason)
 
     def note_failure(self, peer: str, http_status: int, reason: str) -> None:
-        """Log a push that failed."""
+        """Log a push that failed, and count it if its lines are lost."""
+        if http_status < 500 and http_status != 429:
+            self._dropped.inc()
         if self._limiter.admits(reason):
             _log.warning("Loki push failed", peer=peer, status=http_status, reason=reason)

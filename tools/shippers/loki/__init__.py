@@ -1,0 +1,1 @@
+"""Runs third-party senders of Loki's push API against a node."""
