@@ -90,7 +90,7 @@ class GroupCounter:
         if (
             not groups
             or self._count.statistics
-            or (summaries := self._segment.count_summaries()) is None
+            or (summaries := self._segment.count_summaries(names)) is None
         ):
             yield from self._by_columns(groups)
             return

@@ -25,7 +25,6 @@ from millstream_server.logs.queries.scanning.sealed.rows import (
 )
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.source import Block, Decode, Selection
-from millstream_server.sealing.rows import schema
 
 
 class SealedSource:
@@ -129,7 +128,7 @@ class SealedSource:
         term, prefilter = compiled(selection.query)
         wanted, is_decided = rows.selected(selection.offsets, selection.times_ms), True
         if selection.needs_nanos and segment.has_current_parser:
-            wanted &= segment.numbers([number], schema.NANOS) != 0
+            wanted &= segment.record_nanos([number]) != 0
         if term is not None:
             certain, possible = term.decide(segment.fields([number], fields_of(selection)))
             wanted &= possible

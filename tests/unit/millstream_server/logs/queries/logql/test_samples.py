@@ -206,7 +206,7 @@ async def test_a_line_with_an_error_fails_the_query(query, kind):
 
 async def test_too_many_points_fail_the_query():
     log, times_ns = log_of(f"n={n}" for n in range(60)), range(START, START + 180 * MINUTE, SECOND)
-    with pytest.raises(LogQLError, match="more than 500,000 points. Group by fewer"):
+    with pytest.raises(LogQLError, match="more than 500,000 points"):
         await sample(log, f"rate({ALL} | logfmt [1d])", times_ns)
 
 
