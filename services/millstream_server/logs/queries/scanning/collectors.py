@@ -56,6 +56,10 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
         from millstream_server.logs.queries.logql.lines.collector import EntryHits
 
         return EntryHits(request, query)
+    if request.streams:
+        from millstream_server.logs.queries.logql.streams.collector import StreamCollector
+
+        return StreamCollector(request)
     if request.for_erasure:
         return Matches(request, query)
     if request.HasField("list_fields"):
