@@ -150,7 +150,7 @@ class Pipeline:
 
 
 def _text_of(line: Line) -> str:
-    return (line.value or b"").decode("utf-8", "replace")
+    return line.value.decode("utf-8", "replace")
 
 
 def _accepts_all(stage: tree.Stage) -> bool:
