@@ -16,7 +16,11 @@ from millstream_server.logs.line.fine_time import digits_of
 from millstream_server.logs.line.streams import record_nanos
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
-from millstream_server.logs.queries.scanning.collectors import BulkCollector, collector_for
+from millstream_server.logs.queries.scanning.collectors import (
+    BulkCollector,
+    Collector,
+    collector_for,
+)
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
@@ -45,12 +49,16 @@ SCAN_VERSION = 1
 
 
 def scan(
-    source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
+    source: RecordSource,
+    request: pb.SearchSpanRequest,
+    is_late: Callable[[], bool],
+    results: Collector | None = None,
 ) -> pb.SearchSpanResponse:
-    """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it."""
+    """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it.
+    A source that adds to the collector itself supplies it as ``results``."""
     check_covers(source, request)
     try:
-        return _Scan(source, request, is_late).run()
+        return _Scan(source, request, is_late, results).run()
     except QueryError as error:  # The broker that accepted the query may have another version.
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
@@ -77,7 +85,11 @@ def report_undecodable(response: pb.SearchSpanResponse, offset: int, reason: str
 
 class _Scan:
     def __init__(
-        self, source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
+        self,
+        source: RecordSource,
+        request: pb.SearchSpanRequest,
+        is_late: Callable[[], bool],
+        results: Collector | None,
     ) -> None:
         self._source = source
         self._request = request
@@ -86,7 +98,7 @@ class _Scan:
         self._is_late = is_late
         self._query, self._prefilter = compiled(request.query)
         self._backwards = request.newest_first
-        self._results = collector_for(request, self._query)
+        self._results = results or collector_for(request, self._query)
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
         self._has_matches = False
         self._times_ms = unreturned_times(request)
