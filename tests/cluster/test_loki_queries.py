@@ -177,6 +177,7 @@ def test_tenants_select_topics(address, tenants, apps):
         ("query_range", {"query": '{a="b"}', "limit": 10**15}, 400, "limit"),
         ("query_range", {"query": 'rate({app="shop"} | json [5m])'}, 400, "__error__"),
         ("index/volume", {}, 404, "'index/volume'"),
+        ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
         ("rules", {}, 404, "Grafana-managed"),
     ],
 )
@@ -216,14 +217,14 @@ def test_a_lost_partition_is_a_warning_for_lines_and_an_error_for_metrics():
                 producer.produce(
                     "logs", f"on {cluster.leader('logs', partition)}", partition=partition
                 )
-        cluster.kill(2)
+        cluster.kill(3)
         ask = partial(get, servers.split(",")[0])
         # Each query waits for a new leader.
         with ThreadPoolExecutor(3) as pool:
             lines = pool.submit(ask, "query_range", query='{topic="logs"}')
             labels = pool.submit(ask, "labels")
             count = pool.submit(ask, "query", query='sum(count_over_time({topic="logs"}[1h]))')
-    assert lines.result().lines == ["on 1"]
+    assert lines.result().lines == ["on 2"]
     for reply in (lines, labels):
         [warning] = reply.result().json["warnings"]
         assert "logs" in warning

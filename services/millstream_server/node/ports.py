@@ -223,7 +223,7 @@ class Ports:
         return WebFront(
             config.cors_allowed_origins,
             self._refused.note_connection,
-            routes=[self.lines.route, self.lines.push_route, *self.otlp.routes, *queries],
+            routes=[self.lines.route, self.lines.push_route, *queries, *self.otlp.routes],
             console=console,
         )
 

@@ -31,7 +31,6 @@ _LIST_LENGTH_NS = 6 * HOUR_NS
 _ALTERNATIVES = {
     "delete": "delete lines with 'millstream erase'",
     "rules": "use Grafana-managed alert rules or 'millstream alert'",
-    "loki": "remove the path from the client's URL",
 }
 _SERVED = "use push, query, query_range, labels, label/NAME/values, series, index/stats or tail"
 

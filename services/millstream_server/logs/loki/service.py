@@ -17,6 +17,10 @@ from millstream_server.runtime.web.routes import HttpError, Route, path_of
 PREFIX = "/loki/api/v1/"
 # Loki's ruler, its deprecated API, and a client's URL that already had a path.
 _OTHER_PREFIXES = (b"/loki/", b"/api/prom/", b"/prometheus/api/")
+_NOT_FOUND = (
+    f"page not found: Millstream serves {PREFIX}push and the query routes beside it. If the client "
+    "appends such a path itself, give it only the broker's address."
+)
 _QUERY = Row(
     "QueryLoki",
     lambda broker, request, caller: broker.query_loki(request, caller),
@@ -73,7 +77,8 @@ def routes_of(
 
 
 def _is_query(request: Request) -> bool:
-    return path_of(request).startswith(PREFIX)
+    path = path_of(request)
+    return path.startswith(PREFIX) and not path.startswith((f"{PREFIX}push/", f"{PREFIX}loki/"))
 
 
 def _is_other(request: Request) -> bool:
@@ -86,7 +91,7 @@ async def _reject_method(context: WebContext) -> None:
 
 
 async def _explain_path(context: WebContext) -> None:
-    _respond(context, 404, f"page not found: Millstream serves Loki's API only below {PREFIX}")
+    _respond(context, 404, _NOT_FOUND)
 
 
 def _respond(context: WebContext, status: int, sentence: str) -> None:
