@@ -15,6 +15,7 @@ _COUNT_MAX = 100
 _STEPS_MAX = 11_000
 _DEFAULT_STEPS = 250
 _DEFAULT_LIMIT = 100
+_LIMIT_MAX = 50_000
 _STEP_NS_MIN = 10**6
 _SECONDS = re.compile(r"([0-9]{1,10})(?:\.([0-9]*))?")
 _INTEGER = re.compile(r"[0-9]{1,19}")
@@ -63,8 +64,8 @@ class Parameters:
         """Return the largest number of lines to return."""
         if not (text := self.text("limit")):
             return _DEFAULT_LIMIT
-        if not (_INTEGER.fullmatch(text) and int(text)):
-            raise self._invalid("limit", "a positive integer")
+        if not (_INTEGER.fullmatch(text) and 0 < int(text) <= _LIMIT_MAX):
+            raise self._invalid("limit", f"an integer from 1 to {_LIMIT_MAX:,}")
         return int(text)
 
     def is_backward(self) -> bool:
