@@ -19,10 +19,10 @@ from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
 from millstream_server.logs.queries.scanning.collectors import (
     BulkCollector,
     Collector,
+    GroupCollector,
     collector_for,
 )
 from millstream_server.logs.queries.scanning.compiled import compiled
-from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
 from millstream_server.logs.queries.scanning.probes import Probes
 from millstream_server.logs.queries.scanning.source import (
@@ -99,6 +99,7 @@ class _Scan:
         self._query, self._prefilter = compiled(request.query)
         self._backwards = request.newest_first
         self._results = results or collector_for(request, self._query)
+        self._counts = self._results if isinstance(self._results, GroupCollector) else None
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
         self._has_matches = False
         self._times_ms = unreturned_times(request)
@@ -107,11 +108,12 @@ class _Scan:
     def run(self) -> pb.SearchSpanResponse:
         request, response, source = self._request, self._response, self._source
         response.searched_bytes = source.size_bytes(range(source.block_count))
-        count = request.count if isinstance(self._results, Counts) else None
-        selection = Selection(self._offsets, self._times_ms, request.query, self._backwards, count)
+        selection = Selection(self._offsets, self._times_ms, request.query, self._backwards)
+        if (counts := self._counts) is not None:
+            selection = selection._replace(counting=request.count, borders=counts.borders)
         blocks, bulk = source.blocks(selection), None
-        if isinstance(self._results, Counts) and (self._query or self._results.needs_lines):
-            bulk = BulkCounts(request, self._times_ms, self._results, self._probes)
+        if counts is not None and (self._query or counts.needs_lines):
+            bulk = BulkCounts(request, self._times_ms, counts, self._probes)
             blocks = bulk.blocks(blocks, self._is_late)
         for index, decode in blocks:
             stop = None
@@ -225,13 +227,13 @@ class _Scan:
         return None
 
     def _count_others(self, block: Block, stop: int | None) -> None:
-        if block.count_others is not None and isinstance(self._results, Counts):
+        if block.count_others is not None and self._counts is not None:
             scanned = self._offsets
             if stop is not None:
                 scanned = (
                     range(stop, scanned.stop) if self._backwards else range(scanned.start, stop)
                 )
-            self._results.add_groups(block.count_others(scanned))
+            self._counts.add_groups(block.count_others(scanned))
 
     def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
         """Yield the part of the chunk that is beyond the offset ``stop``, which lies in or next to
