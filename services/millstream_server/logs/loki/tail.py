@@ -9,7 +9,7 @@ from wsproto.frame_protocol import CloseReason
 
 from millstream.v1.loki_query_service_pb2 import QueryLokiResponse
 from millstream_server.logs.loki import encoding
-from millstream_server.logs.loki.http_endpoint import request_of, respond_error
+from millstream_server.logs.loki.http_endpoint import request_of, respond_error, serve_query
 from millstream_server.logs.loki.parameters import HOUR_NS, Parameters
 from millstream_server.logs.loki.service import METHOD
 from millstream_server.logs.queries.logql.context import QueryContext
@@ -32,7 +32,10 @@ _CLOSE_CODES = {
 
 async def serve_tail(context: WebContext) -> None:
     """Respond to a WebSocket handshake. Raises HttpError for any other request."""
-    await WebCall(context, METHOD, _Tail(context)).run()
+    if context.request.anonymous is None:
+        await WebCall(context, METHOD, _Tail(context)).run()
+    else:  # The login has failed, and the port has dropped the headers of the handshake.
+        await serve_query(context)
 
 
 async def tail_messages(
