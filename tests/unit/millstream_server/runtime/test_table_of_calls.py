@@ -65,6 +65,8 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("Search", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("WriteLines", {"topic": "a"}, "WRITE", [A]),
     ("WriteLines", {}, "WRITE", topics(["logs"])),
+    ("PushStreams", {"topic": "a"}, "WRITE", [A]),
+    ("PushStreams", {}, "WRITE", topics(["logs"])),
     ("Export", {}, "WRITE", [ANY_TOPIC]),
     ("Session", {"join": {**GROUP, "topics": ["a"]}}, "READ", [G, A]),
     ("Session", {"join": {**GROUP, "topic_pattern": "a.*"}}, "READ", [G, ANY_TOPIC]),
