@@ -137,11 +137,14 @@ def stream_label(line: Line, name: str) -> str:
 
 def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
     """Return the metadata of a line with these labels, except pairs that repeat a label."""
-    return {
-        name + EXTRACTED if name in labels or name == HOST else name: value
-        for name, value in named_values(split_headers(headers)[1]).items()
-        if labels.get(name) != value
-    }
+    metadata = {}
+    for name, value in named_values(split_headers(headers)[1]).items():
+        if labels.get(name) != value:
+            free_name = name
+            while free_name in labels or free_name == HOST:
+                free_name += EXTRACTED
+            metadata[free_name] = value
+    return metadata
 
 
 def label_field(name: str, *, or_metadata: bool = False) -> str:

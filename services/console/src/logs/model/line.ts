@@ -5,6 +5,9 @@ import type { LogLine } from "@millstream/v1/search_service_pb";
 import { classOf, type LevelClass } from "./levels";
 import schema from "./schema.json";
 
+/** Marks a line that was pushed through Loki's API. Queries do not see it. */
+const STREAM_HEADER = "__stream__";
+
 export interface Field {
   /** The name in a query, such as `http.method` or `headers.host`. */
   name: string;
@@ -185,7 +188,8 @@ export class Line implements Place {
   }
 
   get headerFields(): Field[] {
-    return this.headers.map(({ name, value }) => ({
+    const shown = this.headers.filter(({ name }) => name !== STREAM_HEADER);
+    return shown.map(({ name, value }) => ({
       name: `headers.${name}`,
       value: value && decode(value),
       searchable: true,

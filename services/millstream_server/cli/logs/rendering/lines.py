@@ -25,6 +25,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
 )
 from millstream_server.logs.line.fields import NESTED
 from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.streams import without_mark
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -199,7 +200,7 @@ class _Body:
             own = [field for field in own if wide or field not in request.groupdict().items()]
             own.sort(key=lambda field: field[0] != "status")
         in_columns = [core.level or "", short_level(core.level or ""), core.service or ""]
-        envelope = [("key", record.key), *record.headers]
+        envelope = [("key", record.key), *without_mark(record.headers)]
         known = {*in_columns, *(value for _, value in details)}
         pairs = {*own, *details}
         for name, data in envelope:

@@ -41,7 +41,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
         if value or name in DERIVED_FROM or field.startswith(streams.LABEL_PREFIX):
             return value
         metadata = dict(self.metadata)
-        if name.endswith(streams.EXTRACTED) and name.removesuffix(streams.EXTRACTED) in metadata:
+        if metadata and name.endswith(streams.EXTRACTED):
             return IRREGULAR
         return (metadata[name] or IRREGULAR) if name in metadata else None
 

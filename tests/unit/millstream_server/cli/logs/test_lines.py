@@ -14,6 +14,7 @@ from millstream_server.cli.logs.rendering.json_lines import hit_object, json_lin
 from millstream_server.cli.logs.rendering.lines import LineLayout
 from millstream_server.cli.logs.rendering.notes import syntax_error
 from millstream_server.cli.logs.rendering.terminal_text import MATCH, painted, width_of
+from millstream_server.logs.line.streams import PushedStream
 
 NOON_MS = 1_769_857_200_000  # 2026-01-31 12:00 CET
 HOUR_MS = 3_600_000
@@ -62,6 +63,12 @@ def test_lines_of_all_senders_share_the_same_columns():
         "12:00:00.000 ERROR payments failed  try=2",
         "12:00:00.000       logs     plain text",
     ]
+
+
+def test_a_pushed_line_is_shown_without_the_reserved_header():
+    text = "".join(shown(hit(b"paid", headers=PushedStream({"app": "shop"}).headers(5)), wide=True))
+    assert "app=shop" in text
+    assert "__stream__" not in text
 
 
 def test_a_heading_shows_each_change_of_the_date_or_the_time_zone():
