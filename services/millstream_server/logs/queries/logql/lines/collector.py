@@ -43,6 +43,7 @@ class EntryHits(Hits):
         assert found is not None
         time_ns = max(-_TIME_NS_MAX, min(time_ns, _TIME_NS_MAX))
         entry = Entry(time_ns, found.text, found.stream, found.metadata, found.parsed)
-        hit = search_pb.SearchHit(nanos=nanos)
+        hit = search_pb.SearchHit(topic=self._request.topic, nanos=nanos)
+        hit.record.partition = self._request.partition
         hit.record.offset, hit.record.value = offset, _encode(entry)
         self._keep(position, hit)

@@ -1,6 +1,6 @@
 """Returns the lines of a log query, or follows them."""
 
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import NamedTuple
 
@@ -8,10 +8,9 @@ from msgspec import msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.queries.logql.context import QueryContext
 from millstream_server.logs.queries.logql.lines.entry import Entry
+from millstream_server.logs.queries.logql.lines.times import Times
 from millstream_server.logs.queries.logql.searching import failures_in, search
 from millstream_server.logs.queries.logql.syntax.tree import LogQuery
 
@@ -40,7 +39,7 @@ async def query_lines(
         return Lines([], [])
     # One more line shows whether the limit separates lines with the same time.
     options = search_pb.SearchRequest(limit=limit + 1, newest_first=backward)
-    times = _Times(start_ns, end_ns)
+    times = Times(start_ns, end_ns, options.limit, backward=backward)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         (entries, warnings), _ = await _stored_lines(responses)
     if len(entries) > limit and entries.pop().time_ns == entries[-1].time_ns:
@@ -57,7 +56,7 @@ async def follow_lines(
     """Yield the newest stored lines, oldest first, and then the lines that arrive. A result may be
     empty. Raises ServiceError."""
     options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
-    times = _Times(start_ns, None)
+    times = Times(start_ns, None, limit, backward=True)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         stored, response = await _stored_lines(responses)
         yield Lines(stored.entries[::-1], stored.warnings)
@@ -65,22 +64,6 @@ async def follow_lines(
         while response is not None:
             yield Lines(_entries_in(response), failures_in(response.progress))
             response = await anext(responses, None)
-
-
-class _Times:
-    """An ``Aggregation`` that asks for the entries of a time range. The search merges them."""
-
-    def __init__(self, start_ns: int, end_ns: int | None) -> None:
-        self.ms = start_ns // NANOS_PER_MS, None if end_ns is None else -(-end_ns // NANOS_PER_MS)
-        self._nanos = pb.EntryTimes(
-            start_nanos=start_ns % NANOS_PER_MS, end_nanos=-(end_ns or 0) % NANOS_PER_MS
-        )
-
-    def ask(self, request: pb.SearchSpanRequest) -> None:
-        request.entries.CopyFrom(self._nanos)
-
-    def add(self, response: pb.SearchSpanResponse) -> Iterable[None]:
-        return ()
 
 
 async def _stored_lines(

@@ -87,6 +87,13 @@ async def test_paging_by_time_through_one_millisecond_returns_each_line_once(
     assert seen == sorted(range(10_000), reverse=backward)
 
 
+async def test_a_crowded_millisecond_is_not_sent_to_the_broker_in_full(context_of, tmp_path):
+    log = SealedLog(tmp_path, batches(pushed(*range(2000))), group_bytes=20_000)
+    found = await ask(context_of(log), limit=5, backward=True)
+    assert [entry.time_ns - NOW_NS for entry in found.entries] == [1999, 1998, 1997, 1996, 1995]
+    assert sum(len(response.hits) for _, response in log.scans) < 100
+
+
 async def test_a_range_includes_the_nanosecond_of_its_start_but_not_of_its_end(log_of, context_of):
     found = await ask(context_of(log_of(pushed(7, 6, 4, 5, 0))), ALL, NOW_NS + 5, NOW_NS + 7)
     assert [entry.time_ns - NOW_NS for entry in found.entries] == [5, 6]
