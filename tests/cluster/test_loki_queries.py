@@ -178,6 +178,7 @@ def test_tenants_select_topics(address, tenants, apps):
         ("query_range", {"query": 'rate({app="shop"} | json [5m])'}, 400, "__error__"),
         ("index/volume", {}, 404, "'index/volume'"),
         ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
+        ("labels", {"headers": {"X-Scope-OrgID": "fake|team"}}, 400, "X-Scope-OrgID"),
         ("rules", {}, 404, "Grafana-managed"),
     ],
 )

@@ -28,6 +28,7 @@ _Handler = Callable[[QueryContext, Parameters], Awaitable[Parts]]
 
 _LABEL_VALUES = re.compile(r"label/([^/]{1,1024})/values")
 _LIST_LENGTH_NS = 6 * HOUR_NS
+_NO_TENANT = ("", "fake")
 _ALTERNATIVES = {
     "delete": "delete lines with 'millstream erase'",
     "rules": "use Grafana-managed alert rules or 'millstream alert'",
@@ -61,7 +62,15 @@ async def query_loki(
 
 
 def _tenants_of(header: str) -> tuple[str, ...]:
-    return tuple(name for name in map(str.strip, header.split("|")) if name not in ("", "fake"))
+    if header in _NO_TENANT:
+        return ()
+    tenants = tuple(map(str.strip, header.split("|")))
+    if any(tenant in _NO_TENANT for tenant in tenants):
+        raise LogQLError(
+            "X-Scope-OrgID: a list of tenants cannot have 'fake' or an empty name; omit the header "
+            "to query all log topics"
+        )
+    return tenants
 
 
 def _handler_of(route: str) -> _Handler:
