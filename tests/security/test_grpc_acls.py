@@ -40,6 +40,7 @@ CASES = {
     "ListFields": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "ListPatterns": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "Search": ({"topics": ["a"], "query": "("}, [("READ", A)]),
+    "PushStreams": ({"topic": "a"}, [("WRITE", A)]),
     "WriteLines": ({"topic": "a"}, [("WRITE", A)]),
     "Export": (LOGS, [("WRITE", A)]),
     "Session": ({"join": {**GROUP, "topics": ["a"], "assignor": "?"}}, [("READ", G), ("READ", A)]),
