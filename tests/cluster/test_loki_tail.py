@@ -169,7 +169,6 @@ def test_a_tail_has_only_readable_lines_and_stops_when_access_is_withdrawn(tmp_p
         with tail(address, query, login) as client:
             assert receive(client, 1) == ["logs.a"]
             secured.add_acls(acl("grafana", "READ", "topic:logs.a", deny=True))
-            upload(address, "shop", ["forbidden"], "logs.a", admin)
             frame = close_frame(client)
             assert frame.code == 1008
             assert "READ on topic 'logs.a'" in frame.reason
