@@ -39,7 +39,7 @@ class EntryHits(Hits):
         time_ns, position = sort_ms * NANOS_PER_MS + nanos, (sort_ms, nanos, offset)
         if not self._start_ns <= time_ns < self._end_ns or self._was_returned(position):
             return
-        found = line and self._pipeline.process(line)
+        found = None if line is None else self._pipeline.process(line)
         assert found is not None
         time_ns = max(-_TIME_NS_MAX, min(time_ns, _TIME_NS_MAX))
         entry = Entry(time_ns, found.text, found.stream, found.metadata, found.parsed)

@@ -36,7 +36,7 @@ def function_for(stage: tree.Stage) -> Filter | Change:
         case tree.LabelFormat():
             return partial(_rename, stage)
         case tree.Drop() | tree.Keep():
-            listed = [
+            listed: _Listed = [
                 (label, None) if isinstance(label, str) else (label.name, acceptor_for(label))
                 for label in stage.labels
             ]
