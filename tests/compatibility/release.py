@@ -30,6 +30,7 @@ from tests.compatibility.stored_alerts import store_alerts, store_rules
 from tests.compatibility.stored_archive import archive_settings, store_archive
 from tests.compatibility.stored_backups import store_erasure
 from tests.compatibility.stored_by_kafka import store_by_kafka, store_polling_group
+from tests.compatibility.stored_pushed import store_pushed
 from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
@@ -104,6 +105,7 @@ def keep(name: str, working: Path) -> None:
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_sealed(node.address, stored)
+        store_pushed(node.address, stored)
         store_archive(node.address, working, stored)
         store_security(node.address, stored)
         store_alerts(node.address, stored)

@@ -23,6 +23,7 @@ from tests.compatibility.stored_alerts import check_alerts
 from tests.compatibility.stored_archive import archive_settings, check_archive
 from tests.compatibility.stored_backups import check_backups_continue, check_erased
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
+from tests.compatibility.stored_pushed import check_pushed
 from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_outcomes, check_transactions
@@ -154,6 +155,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_transactions(node.address, node.kafka_bootstrap, transactions)
         if sealed := stored.get("sealed"):
             check_sealed(node.address, sealed)
+        if pushed := stored.get("pushed"):
+            check_pushed(node.address, pushed)
         if lines := stored.get("archived_lines"):
             check_archive(node.address, tmp_path / "node", lines)
         if classic := stored.get("classic"):
