@@ -17,8 +17,10 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import BUCKET_MS, Lines, count_in
 from tools.benchmarks.search.loading import send
 from tools.benchmarks.search.nodes import new_topic, running_node, wait_for_sealing
-from tools.benchmarks.search.timing import seconds_of
+from tools.benchmarks.search.timing import cpu_seconds_with_workers, seconds_of
 from tools.figures import progress
+
+_Requests = dict[str, tuple[Callable[[], object], object]]
 
 _PRODUCED, _PUSHED = "produced", "pushed"
 _GOAL_MS = 1000
@@ -49,19 +51,22 @@ def measure_explore(megabytes: int, repeat: int, report: Report) -> None:
                 names += _pod_labels("", "")
             wait_for_sealing(node.folder / "data", node.admin_port)
             requests = _requests(node.address, lines, sorted(names))
-            first, *turns = (
-                [1000 * seconds_of(name, *request) for name, request in requests.items()]
-                for _ in range(1 + repeat)
-            )
+            first = _times_ms(requests)
+            before_s = cpu_seconds_with_workers(node.pid)
+            turns = [_times_ms(requests) for _ in range(repeat)]
+            cpu_ms = 1000 * (cpu_seconds_with_workers(node.pid) - before_s) / repeat
         for name, runs_ms in zip(requests, zip(*turns, strict=True), strict=True):
             report.add(f"Explore, {name}, ms", *runs_ms, column=column)
         report.add("Explore's first screen, ms", *map(sum, turns), column=column, at_most=_GOAL_MS)
         report.add("Explore's first screen with cold workers, ms", sum(first), column=column)
+        report.add("Explore's first screen, server CPU, ms", cpu_ms, column=column)
 
 
-def _requests(
-    address: str, lines: Lines, names: list[str]
-) -> dict[str, tuple[Callable[[], object], object]]:
+def _times_ms(requests: _Requests) -> list[float]:
+    return [1000 * seconds_of(name, *request) for name, request in requests.items()]
+
+
+def _requests(address: str, lines: Lines, names: list[str]) -> _Requests:
     """Return each request, and its expected result."""
 
     def get(route: str, **parameters: object) -> Any:
