@@ -134,6 +134,7 @@ SEEDS = {
     "admin_port": b"GET /metrics?a HTTP/1.1\r\nHost: a\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
     "syslog": fuzzed_logs.SYSLOG_SEED,
     "upload": fuzzed_logs.UPLOAD_SEED,
+    "loki_push": fuzzed_logs.PUSH_SEEDS[0],
     "entries": fuzzed_logs.ENTRIES_SEED,
     "formats": fuzzed_logs.FORMAT_SEEDS[0],
     "sealed_records": fuzzed_sealing.RECORDS_SEED,
@@ -141,4 +142,5 @@ SEEDS = {
 }
 # Regular expressions give the fuzzer no coverage, so it cannot find the log formats by itself.
 FURTHER_SEEDS = dict.fromkeys(("entries", "formats", "sealed_records"), fuzzed_logs.FORMAT_SEEDS)
+FURTHER_SEEDS["loki_push"] = fuzzed_logs.PUSH_SEEDS[1:]
 FURTHER_SEEDS["sealed_payload"] = [fuzzed_sealing.KAFKA_PAYLOAD_SEED]

@@ -226,6 +226,7 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "admin_port": fuzzed_ports.check_admin_port,
     "syslog": fuzzed_logs.check_syslog,
     "upload": fuzzed_logs.check_upload,
+    "loki_push": fuzzed_logs.check_push,
     "entries": fuzzed_logs.check_entries,
     "formats": check_line,
     "sealed_records": fuzzed_sealing.check_records,
