@@ -125,12 +125,12 @@ class Watched:
             stop.set()
             thread.join()
 
-    def export_malformed_logs(self) -> None:
+    def send_malformed_logs(self, path: str) -> None:
         context = ssl.create_default_context(cafile=self.authority.ca)
         context.load_cert_chain(*self.authority.issue("shipper"))
         address = self.cluster.bootstrap_servers.split(",")[0]
         with contextlib.closing(HTTPSConnection(address, context=context)) as connection:
-            connection.request("POST", "/v1/logs", b"{", {"content-type": "application/json"})
+            connection.request("POST", path, b"{", {"content-type": "application/json"})
             assert connection.getresponse().status == 400
 
     @contextlib.contextmanager
@@ -280,7 +280,9 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         seen |= prometheus.wait_firing("CertificateExpires")
         prometheus.wait_quiet("CertificateExpires")
 
-        watched.export_malformed_logs()
+        watched.send_malformed_logs("/v1/logs")
+        watched.send_malformed_logs("/loki/api/v1/push")
+        seen |= prometheus.wait_firing("LokiLinesRejected")
         seen |= prometheus.wait_firing("OtlpLogsRejected")
         with socket.create_connection(("127.0.0.1", watched.syslog_port)) as endpoint:
             endpoint.sendall(b"999999 <14>an oversized message")
