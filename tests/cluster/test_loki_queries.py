@@ -160,7 +160,14 @@ def test_a_query_works_over_http2(address):
 
 @pytest.mark.parametrize(
     ("tenants", "apps"),
-    [("team", ["long"]), ("other", []), ("other|team", ["long"]), ("fake", ["long", "shop"])],
+    [
+        ("team", ["long"]),
+        ("other", []),
+        ("*", []),
+        ("[t", []),
+        ("other|team", ["long"]),
+        ("fake", ["long", "shop"]),
+    ],
 )
 def test_tenants_select_topics(address, tenants, apps):
     assert get(address, "label/app/values", {"X-Scope-OrgID": tenants}).data == apps

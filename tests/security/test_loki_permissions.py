@@ -58,6 +58,12 @@ def test_basic_credentials_hold_a_password_or_a_token(secured, token, ask):
     assert ask("labels", headers=basic("admin", token)).status == 401
 
 
+def test_a_user_with_the_name_token_keeps_its_password(secured, token, ask):
+    secured.set_password("token", "a long password")
+    assert ask("query_range", headers=basic("token", "a long password"), query=ALL).lines == []
+    assert ask("query_range", headers=basic("token", token), query=ALL).lines == ["open"]
+
+
 def test_the_first_request_of_a_connection_keeps_its_long_url(ask):
     assert ask("query_range", query=f'{ALL} != "{"x" * 500}"').lines == ["open"]
 

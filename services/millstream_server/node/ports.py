@@ -13,7 +13,8 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.image import NamedListener
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.logs.ingestion.text.receiver import TextReceiver
-from millstream_server.logs.loki import service as loki
+from millstream_server.logs.loki import routes as loki_routes
+from millstream_server.logs.loki import service as loki_service
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -157,7 +158,7 @@ class Ports:
             self._bind_syslog()
         self.lines.register(server.table)
         self.otlp.register(server.table)
-        loki.register_unserved(server.table)
+        loki_service.register_unserved(server.table)
         server.on_failed = self.otlp.note_failure
         if self.kafka:
             from millstream_server.kafka.port.server import KafkaMetrics
@@ -215,7 +216,7 @@ class Ports:
         origins = settings.console_origins(config, listener)
         console = Console(origins) if config.serves_console else None
         needs_login = listener.policy.authentication_mode == "required"
-        queries = loki.routes_of(
+        queries = loki_routes.routes_of(
             partial(reject_foreign_page, origins=origins, needs_login=needs_login),
             self._is_ready,
             self._refused.note_connection,

@@ -20,6 +20,7 @@ from millstream_server.security.authentication.login_limiter import (
     limited,
 )
 from millstream_server.security.authentication.password_logins import PasswordLogins
+from millstream_server.security.authentication.scram import HASH_NAMES
 from millstream_server.security.authentication.tokens import hash_of, is_jwt, token_id_of
 from millstream_server.security.config import SecurityConfig
 
@@ -82,10 +83,16 @@ class Authenticator:
             return await self.with_token(caller, secret)
         if not self.is_private(caller):
             raise self.failure(caller, "password", "", NEEDS_TLS)
+        if user == _ANY_USER and token_id_of(secret) is None and self._has_password(user):
+            return await self.passwords.with_password(caller, user, secret)
         try:
             return await self.with_name(caller, user, secret)
         except ValueError as error:
             raise self.failure(caller, "token", "", str(error)) from None
+
+    def _has_password(self, user: str) -> bool:
+        credentials = self._plane.image.security.credentials
+        return any((user, mechanism) in credentials for mechanism in HASH_NAMES)
 
     async def with_name(self, caller: Caller, user: str, secret: str) -> Login:
         """Verify a user name with a password or a token, because many clients have no setting for
