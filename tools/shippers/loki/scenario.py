@@ -43,7 +43,9 @@ class _Running:
     def stored(self, address: str) -> list[str]:
         query = f"service={self.sender.name} level=error"
         hits = millstream.search("logs", query, bootstrap_servers=address)
-        return [(hit.core_fields().message or hit.text).strip() for hit in hits]
+        messages = (hit.core_fields().message or hit.text for hit in hits)
+        # winston-loki appends the other fields of an event to its message.
+        return [message.removesuffix(' {"level":"error"}') for message in messages]
 
 
 def _deliver(running: list[_Running], phase: str, address: str) -> None:

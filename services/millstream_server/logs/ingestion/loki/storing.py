@@ -7,7 +7,6 @@ from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.decoding import decode
 from millstream_server.logs.ingestion.loki.push import Stream
-from millstream_server.logs.ingestion.text.upload import topic_of
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import PushedStream
@@ -21,10 +20,10 @@ _MISSING_TOPIC = (Reason.UNKNOWN_TOPIC, Reason.PERMISSION_DENIED)
 
 
 async def store_push(
-    request: PushStreamsRequest, caller: Caller, store: LineStore, decoder: Converter
+    request: PushStreamsRequest, topic: str, caller: Caller, store: LineStore, decoder: Converter
 ) -> PushStreamsResponse:
     """Serve `PushStreams`. Raises ServiceError."""
-    topic, body, encoding = topic_of(request), request.body, request.content_encoding
+    body, encoding = request.body, request.content_encoding
     check_topic_name(topic)
     push = await decoder.request(
         partial(decode, is_json=request.is_json, encoding=encoding),

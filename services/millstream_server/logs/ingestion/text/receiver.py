@@ -54,7 +54,7 @@ class TextReceiver:
         from millstream_server.logs.ingestion.loki.http_endpoint import PushTranslation
 
         method = LINE_SERVICE.path(_PUSH_STREAMS.method)
-        await WebCall(context, method, PushTranslation(context, self._pushes)).run()
+        await WebCall(context, method, PushTranslation(context, self._pushes, BODY_BYTES_MAX)).run()
 
     def register(self, table: CallTable) -> None:
         """Reject uploads, until ``accept`` is called."""

@@ -74,7 +74,8 @@ class LineServicer:
         """Store the lines of a request of Loki's push API. Raises ServiceError."""
         from millstream_server.logs.ingestion.loki.storing import store_push
 
-        response = await store_push(request, caller, self._store, self._checker)
+        topic = upload.topic_of(request)
+        response = await store_push(request, topic, caller, self._store, self._checker)
         self._pushes.note_result(caller.address, response)
         return response
 
