@@ -19,6 +19,9 @@ from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 
 _RETRY_AFTER_MS = 1000
+_WAITING_MAX = 256
+# Less than the 30 seconds after which Grafana cancels a query.
+_WAIT_S = 20.0
 # Without a quorum, a search begins after this time with the topics that the broker knows.
 _REFRESH_S = 1.0
 # Every response lists a failure for each partition of the cursor that is missing or forbidden.
@@ -34,6 +37,8 @@ class Searches:
         self.partitions = context.local
         self._memory = MergeMemory(context.memory_bytes)
         self._running = 0
+        self._waiting = 0
+        self._slot_freed = asyncio.Event()
 
     async def search(
         self, request: pb.SearchRequest, caller: Caller
@@ -59,6 +64,22 @@ class Searches:
             yield context
         finally:
             self._running -= 1
+            self._slot_freed.set()
+
+    async def wait_for_slot(self) -> None:
+        """Wait until ``admitted`` would succeed, for a client that does not retry. Returns earlier
+        if too many calls wait, or if no slot becomes free in time."""
+        if self._waiting >= _WAITING_MAX:
+            return
+        self._waiting += 1
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_WAIT_S):
+                    while self._running >= self._context.searches_max:
+                        self._slot_freed.clear()
+                        await self._slot_freed.wait()
+        finally:
+            self._waiting -= 1
 
     async def run(
         self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
