@@ -38,7 +38,9 @@ def at(seconds, nanos=0):
 
 @pytest.fixture(scope="module")
 def address():
-    with Cluster(config={"console.origins": "http://logs.example"}) as cluster:
+    with Cluster(
+        config={"console.origins": "http://logs.example", "search.max.concurrent": 2}
+    ) as cluster:
         address = cluster.bootstrap_servers
         push(address, "shop", [[at(1, 7), PAID, {"trace": "a"}], [at(60), FAILED], [at(61), SLOW]])
         long_lines = [[at(200, number), line] for number, line in enumerate(LONG)]
@@ -143,6 +145,12 @@ def test_the_size_estimate_is_not_wrapped(grafana):
 
 def test_the_default_is_the_newest_hundred_lines_of_the_last_hour(address):
     assert get(address, "query_range", query='{app="long"}').lines == LONG[:-101:-1]
+
+
+def test_the_queries_of_a_dashboard_wait_for_free_search_slots(grafana):
+    with ThreadPoolExecutor(40) as pool:
+        panels = [pool.submit(grafana, "query_range", query='{app="shop"}') for _ in range(40)]
+    assert [panel.result().lines for panel in panels] == [[SLOW, FAILED, PAID]] * 40
 
 
 def test_a_form_can_hold_the_parameters(address):

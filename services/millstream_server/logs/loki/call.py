@@ -14,7 +14,7 @@ from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResp
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.loki import encoding
 from millstream_server.logs.loki.encoding import Parts
-from millstream_server.logs.loki.parameters import HOUR_NS, Parameters
+from millstream_server.logs.loki.parameters import BYTES_MAX, HOUR_NS, Parameters
 from millstream_server.logs.queries.logql.context import QueryContext
 from millstream_server.logs.queries.logql.errors import LogQLError
 from millstream_server.logs.queries.logql.lines.query import query_lines
@@ -40,6 +40,9 @@ async def query_loki(
     searches: Searches, request: QueryLokiRequest, caller: Caller
 ) -> AsyncGenerator[QueryLokiResponse, None]:
     """Yield the parts of the response. Raises ServiceError."""
+    # A dashboard sends all its queries at once. An oversized request must not wait in memory.
+    if request.route != "tail" and request.ByteSize() <= BYTES_MAX:
+        await searches.wait_for_slot()
     try:
         with searches.admitted() as shared:
             # The end of this millisecond, so that a new line is not in the future.

@@ -10,7 +10,7 @@ from millstream_server.logs.queries.logql.syntax.tree import LogQuery, Query
 from millstream_server.logs.queries.logql.syntax.units import SECOND_NS, parse_duration_ns
 
 HOUR_NS = 3600 * SECOND_NS
-_BYTES_MAX = 64 * 1024
+BYTES_MAX = 64 * 1024
 _COUNT_MAX = 100
 _STEPS_MAX = 11_000
 _DEFAULT_STEPS = 250
@@ -26,9 +26,9 @@ class Parameters:
     """The parameters of one request. An empty value counts as missing. Raises LogQLError."""
 
     def __init__(self, encoded: bytes, now_ns: int, *, categorized: bool = False) -> None:
-        if len(encoded) > _BYTES_MAX or encoded.count(b"&") > _COUNT_MAX:
+        if len(encoded) > BYTES_MAX or encoded.count(b"&") > _COUNT_MAX:
             raise LogQLError(
-                f"a request can have at most {_COUNT_MAX} parameters and {_BYTES_MAX} bytes"
+                f"a request can have at most {_COUNT_MAX} parameters and {BYTES_MAX} bytes"
             )
         try:
             self._values = parse_qs(encoded.decode(), errors="strict")
