@@ -14,15 +14,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
-from millstream_server.logs.columns.shapes.objects import Objects
-from millstream_server.logs.columns.shapes.plain_json import plain_objects
-from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
-from millstream_server.logs.columns.streams.origins import (
+from millstream_server.logs.columns.origins import (
     Origins,
     label_fields,
     line_fields,
     with_labels,
 )
+from millstream_server.logs.columns.shapes.objects import Objects
+from millstream_server.logs.columns.shapes.plain_json import plain_objects
+from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ZERO_IDS, Field, Line
 from millstream_server.logs.line.formats.json_object import Number

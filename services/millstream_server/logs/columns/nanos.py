@@ -54,12 +54,12 @@ class NanosColumn:
         return nanos
 
 
-def with_pushed_nanos(nanos: Integers, headers: Sequence[Headers] | None) -> Integers:
+def with_pushed_nanos(nanos: Integers, headers: Sequence[Headers] | None) -> NDArray[np.int32]:
     """Return ``record_nanos`` for each record, given ``nanos_of``."""
     if not headers:
-        return nanos
+        return nanos.astype(np.int32)
     pushed = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, headers)])
-    return np.where(pushed == _UNKNOWN, nanos, pushed)
+    return np.where(pushed == _UNKNOWN, nanos, pushed).astype(np.int32)
 
 
 def _uniform_times_ns(times: list[str]) -> Integers | None:

@@ -7,8 +7,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Cell, Mask
 from millstream_server.logs.columns.extraction import Lines, extract
+from millstream_server.logs.columns.origins import Origin, Origins, with_labels
 from millstream_server.logs.columns.schema import STANDARD_FIELDS
-from millstream_server.logs.columns.streams.origins import Origin, Origins, with_labels
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
 

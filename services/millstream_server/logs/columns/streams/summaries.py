@@ -15,6 +15,12 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, Readings, Table, Verdict
 from millstream_server.logs.columns.extraction import Lines
+from millstream_server.logs.columns.origins import (
+    Origin,
+    Origins,
+    label_fields,
+    label_name,
+)
 from millstream_server.logs.columns.streams.counts import (
     DERIVED_FIELDS,
     StreamCount,
@@ -22,12 +28,6 @@ from millstream_server.logs.columns.streams.counts import (
     listed,
     merged,
     row_entries,
-)
-from millstream_server.logs.columns.streams.origins import (
-    Origin,
-    Origins,
-    label_fields,
-    label_name,
 )
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.streams import DERIVED_FROM, derived_label

@@ -15,14 +15,14 @@ import pyarrow as pa
 from millstream_server.logs.columns.arrow import from_arrow, stored_names
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.nanos import with_pushed_nanos
-from millstream_server.logs.columns.schema import STANDARD_FIELDS, Column
-from millstream_server.logs.columns.streams.counts import StreamCount, count_streams
-from millstream_server.logs.columns.streams.origins import (
+from millstream_server.logs.columns.origins import (
     Origins,
     label_fields,
     line_fields,
     with_labels,
 )
+from millstream_server.logs.columns.schema import STANDARD_FIELDS, Column
+from millstream_server.logs.columns.streams.counts import StreamCount, count_streams
 from millstream_server.logs.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.logs.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.logs.columns.table import FieldTable
