@@ -229,10 +229,11 @@ class Search:
                     await self._take_result(scans.pop(scan), scan)
                 merge.take(page)
                 needs_hits = len(page.hits) < self._hits_left
+                needs_few_hits = self._hits_left - len(page.hits) <= _HITS_MAX
                 while (
                     needs_hits
                     and _load(scans.values()) < scans_max
-                    and (chunk := merge.next_chunk())
+                    and (chunk := merge.next_chunk(needs_few_hits=needs_few_hits))
                 ):
                     scans[start_subtask(self._scan(chunk))] = chunk
                 due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)
