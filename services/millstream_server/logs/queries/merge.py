@@ -140,6 +140,7 @@ class Merge:
         self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
         self._open_weight = sum(self._weights)
         self._archived_ahead_max = 0
+        self._last_scan_was_full = False
         # The rank of the first skipped chunk of each range that a cursor can still continue.
         self._skipped: dict[int, _Rank] = {}
         self.searched_bytes = 0
@@ -181,7 +182,7 @@ class Merge:
         share = weight / max(weight, self._open_weight)
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
 
-    def next_chunk(self) -> Chunk | None:
+    def next_chunk(self, *, needs_few_hits: bool = False) -> Chunk | None:
         """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``."""
         if not self._waiting:
             return None
@@ -190,6 +191,9 @@ class Merge:
         planned_bytes = self._held_bytes + sum(self._scanning.values()) + share_bytes
         # While memory is short, scan only the chunks that hold back the hits.
         if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(chunk):
+            return None
+        # Where hits are dense, the nearest chunk probably has all that the search still needs.
+        if needs_few_hits and self._last_scan_was_full and self._is_ahead(chunk):
             return None
         if (
             chunk.is_archived
@@ -215,8 +219,10 @@ class Merge:
                 nanos = 0 if rest.bound_has_no_nanos else self._first_nanos
                 first = max(first, self._time_rank(rest.bound_ms, nanos))
             self._add(index, first, rest, hits_min)
+        self._last_scan_was_full = False
         if response.hits:
             run = _Run(index, response)
+            self._last_scan_was_full = run.size_bytes >= _SHARE_BYTES_MAX
             heapq.heappush(self._runs, (run.rank(-1, self._sign), next(self._run_numbers), run))
             self._open[index] += 1
             self._held_bytes += run.size_bytes
