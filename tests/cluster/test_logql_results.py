@@ -100,8 +100,9 @@ def check_log_query(address, lines, random):
 
 
 def check_range_query(address, lines, random):
-    query, (start, end) = QueryGenerator(random).metric_query(), random_range(random, lines)
-    step = random.choice([500, 1000, 1000, 1001, 2000, 60_000]) * MS
+    generator, (start, end) = QueryGenerator(random), random_range(random, lines)
+    step = random.choice([500, 1000, 1001, 2000, 60_000, 3_600_000]) * MS
+    query = generator.histogram(step // MS) if random.random() < 0.4 else generator.metric_query()
     reply = get(address, "query_range", query=query, start=start, end=end, step=f"{step // MS}ms")
     return check_samples(
         reply, "matrix", lines, query, range(start - start % step, end + step, step)

@@ -76,6 +76,12 @@ class QueryGenerator:
         """Return a query whose result is series."""
         return self._choice([self._range, self._aggregation, self._operation])()
 
+    def histogram(self, step_ms: int) -> str:
+        """Return a query like Grafana's histogram, for which sealed summaries may be enough."""
+        names = self._choice(["level, detected_level", self._name()])
+        lines = self.selector() + self._pipeline(False)
+        return f"sum by ({names}) (count_over_time({lines} | drop __error__[{step_ms}ms]))"
+
     def _operation(self) -> str:
         # Counts are exact, so that rounding cannot change the result of a comparison.
         grouping = self._grouping()
