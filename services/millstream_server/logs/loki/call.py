@@ -15,10 +15,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.loki import encoding
 from millstream_server.logs.loki.encoding import Parts
 from millstream_server.logs.loki.parameters import BYTES_MAX, HOUR_NS, Parameters
-from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.calls import lists
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.lines import query_lines
 from millstream_server.logs.queries.logql.errors import LogQLError
-from millstream_server.logs.queries.logql.lines.query import query_lines
-from millstream_server.logs.queries.logql.streams import lists
 from millstream_server.logs.queries.logql.syntax.tree import LogQuery
 from millstream_server.logs.queries.logql.vectors.evaluation import evaluate
 from millstream_server.logs.queries.service import Searches

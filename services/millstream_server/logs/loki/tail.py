@@ -12,8 +12,8 @@ from millstream_server.logs.loki import encoding
 from millstream_server.logs.loki.http_endpoint import request_of, respond_error, serve_query
 from millstream_server.logs.loki.parameters import HOUR_NS, Parameters
 from millstream_server.logs.loki.service import METHOD
-from millstream_server.logs.queries.logql.context import QueryContext
-from millstream_server.logs.queries.logql.lines.query import follow_lines
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.lines import follow_lines
 from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.statuses import Status
 from millstream_server.runtime.web.websocket import WebSocket

@@ -53,11 +53,11 @@ class GroupCollector(Collector, Protocol):
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
     """Return the collector that a request selects."""
     if request.HasField("entries"):
-        from millstream_server.logs.queries.logql.lines.collector import EntryHits
+        from millstream_server.logs.queries.scanning.entry_hits import EntryHits
 
         return EntryHits(request, query)
     if request.streams:
-        from millstream_server.logs.queries.logql.streams.collector import StreamCollector
+        from millstream_server.logs.queries.scanning.stream_counts import StreamCollector
 
         return StreamCollector(request)
     if request.for_erasure:
@@ -72,7 +72,7 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
 
         return SignatureCounts(request)
     if request.samples:
-        from millstream_server.logs.queries.logql.samples.collector import CountedSamples, Samples
+        from millstream_server.logs.queries.scanning.samples import CountedSamples, Samples
 
         return (CountedSamples if request.count.interval_ms else Samples)(request, query)
     return Counts(request) if request.HasField("count") else Hits(request, query)

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.samples import range_samples
 from millstream_server.logs.queries.logql.errors import LogQLError
-from millstream_server.logs.queries.logql.samples.call import range_samples
 from millstream_server.logs.queries.logql.samples.series import Matrix
 from millstream_server.logs.queries.logql.syntax.tree import (
     BinaryOperation,

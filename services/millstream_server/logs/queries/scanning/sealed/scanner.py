@@ -97,7 +97,7 @@ def _scan_segment(
             steps = partial(sealed_steps, segment, source.numbers)
             return shared_scan(source, request, is_late, steps)
         if request.streams:
-            from millstream_server.logs.queries.logql.streams.sealed_source import StreamSource
+            from millstream_server.logs.queries.scanning.sealed.stream_source import StreamSource
 
             listed = StreamSource(segment, request)
             return scan(listed, request, is_late, listed.collector)

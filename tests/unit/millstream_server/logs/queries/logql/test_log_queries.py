@@ -13,9 +13,9 @@ from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.logs.queries import service
 from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.logql.context import QueryContext
-from millstream_server.logs.queries.logql.lines import query as line_queries
-from millstream_server.logs.queries.logql.lines.query import follow_lines, query_lines
+from millstream_server.logs.queries.logql.calls import lines as line_queries
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.lines import follow_lines, query_lines
 from millstream_server.logs.queries.logql.pipeline.pipeline import Pipeline
 from millstream_server.logs.queries.logql.syntax.parser import parse_log_query
 from millstream_server.logs.queries.scanning import scan

@@ -10,9 +10,9 @@ import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.streams import PushedStream, derived_nanos
+from millstream_server.logs.queries.logql.calls.searching import plan_of
 from millstream_server.logs.queries.logql.errors import LogQLError
 from millstream_server.logs.queries.logql.samples.totals import SampleTotals
-from millstream_server.logs.queries.logql.searching import plan_of
 from millstream_server.logs.queries.logql.syntax.parser import parse
 from millstream_server.logs.queries.logql.syntax.tree import RangeAggregation
 from millstream_server.sealing.parquet.reader import SealedFile

@@ -10,9 +10,11 @@ import pytest
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.line.streams import PushedStream
-from millstream_server.logs.queries.logql.context import QueryContext
-from millstream_server.logs.queries.logql.streams import collector, listing, lists
+from millstream_server.logs.queries.logql.calls import lists
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.streams import listing
 from millstream_server.logs.queries.logql.syntax.parser import parse_log_query
+from millstream_server.logs.queries.scanning import stream_counts
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
@@ -83,8 +85,8 @@ async def test_lists_have_exactly_the_selected_streams(
 ) -> None:
     context = context_of(logs[tier])
     if stops_early:
-        monkeypatch.setattr(collector, "_CHARACTERS_MAX", 600)
-        monkeypatch.setattr(collector, "_BLOCK_LINES", 16)
+        monkeypatch.setattr(stream_counts, "_CHARACTERS_MAX", 600)
+        monkeypatch.setattr(stream_counts, "_BLOCK_LINES", 16)
         monkeypatch.setattr(logs[tier], "is_late", cycle([False] * 30 + [True]).__next__)
     borders = (0, COUNT) if stops_early else (201, 555)
     for text, accepts in SELECTORS.items():

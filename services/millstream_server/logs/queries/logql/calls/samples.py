@@ -3,10 +3,10 @@
 import asyncio
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.searching import aggregate
 from millstream_server.logs.queries.logql.samples.series import Matrix
 from millstream_server.logs.queries.logql.samples.totals import SampleTotals
-from millstream_server.logs.queries.logql.searching import aggregate
 from millstream_server.logs.queries.logql.syntax.tree import Grouping, RangeAggregation
 
 _LISTED_FAILURES_MAX = 3

@@ -8,7 +8,7 @@ from millstream_protocol.errors import Reason
 from millstream_server.logs.line.streams import TOPIC
 from millstream_server.logs.queries.aggregation import Aggregation
 from millstream_server.logs.queries.language.plans import PLAN_PREFIX
-from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.calls.context import QueryContext
 from millstream_server.logs.queries.logql.pipeline.label_filters import acceptor_for
 from millstream_server.logs.queries.logql.syntax.printer import format_query
 from millstream_server.logs.queries.logql.syntax.tree import LogQuery

@@ -13,8 +13,8 @@ from typing import TypeVar
 import msgspec
 
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.queries.logql.context import QueryContext
-from millstream_server.logs.queries.logql.searching import aggregate
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.searching import aggregate
 from millstream_server.logs.queries.logql.streams.listing import Listing, ListTotals
 from millstream_server.logs.queries.logql.syntax.tree import LogQuery
 

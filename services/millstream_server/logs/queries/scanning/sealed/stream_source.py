@@ -9,11 +9,11 @@ from functools import partial
 from itertools import groupby
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.logql.streams.collector import StreamCollector, stream_of
 from millstream_server.logs.queries.scanning.sealed.rows import is_in_offsets, is_in_times
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.sealed.source import SealedSource
 from millstream_server.logs.queries.scanning.source import Block, Decode, Selection
+from millstream_server.logs.queries.scanning.stream_counts import StreamCollector, stream_of
 from millstream_server.logs.queries.scanning.time_range import unreturned_times
 
 # A scan cannot stop within a step, so these limits keep each step short.

@@ -8,10 +8,10 @@ from msgspec import msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.queries.logql.context import QueryContext
+from millstream_server.logs.queries.logql.calls.context import QueryContext
+from millstream_server.logs.queries.logql.calls.searching import failures_in, search
 from millstream_server.logs.queries.logql.lines.entry import Entry
 from millstream_server.logs.queries.logql.lines.times import Times
-from millstream_server.logs.queries.logql.searching import failures_in, search
 from millstream_server.logs.queries.logql.syntax.tree import LogQuery
 
 _RESULT_MIB_MAX = 32

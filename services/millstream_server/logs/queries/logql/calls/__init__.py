@@ -1,0 +1,1 @@
+"""Runs LogQL queries as searches, on the broker that received them."""
