@@ -178,6 +178,143 @@ func (x *WriteLinesResponse) GetSplits() uint32 {
 	return 0
 }
 
+// A request of Loki's push API.
+type PushStreamsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The body of the HTTP request.
+	Body []byte `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`
+	// Empty: `logs`.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// True if the body is JSON, and false if it is Protobuf that is compressed with Snappy.
+	IsJson bool `protobuf:"varint,3,opt,name=is_json,json=isJson,proto3" json:"is_json,omitempty"`
+	// The header `Content-Encoding` in lower case, such as `gzip`. Empty: none.
+	ContentEncoding string `protobuf:"bytes,4,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *PushStreamsRequest) Reset() {
+	*x = PushStreamsRequest{}
+	mi := &file_millstream_v1_line_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushStreamsRequest) ProtoMessage() {}
+
+func (x *PushStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_line_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushStreamsRequest.ProtoReflect.Descriptor instead.
+func (*PushStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_line_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PushStreamsRequest) GetBody() []byte {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
+func (x *PushStreamsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PushStreamsRequest) GetIsJson() bool {
+	if x != nil {
+		return x.IsJson
+	}
+	return false
+}
+
+func (x *PushStreamsRequest) GetContentEncoding() string {
+	if x != nil {
+		return x.ContentEncoding
+	}
+	return ""
+}
+
+// The result of `PushStreams`.
+type PushStreamsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of lines that were stored.
+	Stored uint32 `protobuf:"varint,1,opt,name=stored,proto3" json:"stored,omitempty"`
+	// The number of lines that are invalid, or that the topic can never accept.
+	Rejected uint32 `protobuf:"varint,2,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// Why the first of these lines was rejected.
+	FirstError    string `protobuf:"bytes,3,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushStreamsResponse) Reset() {
+	*x = PushStreamsResponse{}
+	mi := &file_millstream_v1_line_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushStreamsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushStreamsResponse) ProtoMessage() {}
+
+func (x *PushStreamsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_line_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushStreamsResponse.ProtoReflect.Descriptor instead.
+func (*PushStreamsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_line_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PushStreamsResponse) GetStored() uint32 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
+}
+
+func (x *PushStreamsResponse) GetRejected() uint32 {
+	if x != nil {
+		return x.Rejected
+	}
+	return 0
+}
+
+func (x *PushStreamsResponse) GetFirstError() string {
+	if x != nil {
+		return x.FirstError
+	}
+	return ""
+}
+
 var File_millstream_v1_line_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_line_service_proto_rawDesc = "" +
@@ -194,10 +331,21 @@ const file_millstream_v1_line_service_proto_rawDesc = "" +
 	"\brejected\x18\x02 \x01(\rR\brejected\x12\x1f\n" +
 	"\vfirst_error\x18\x03 \x01(\tR\n" +
 	"firstError\x12\x16\n" +
-	"\x06splits\x18\x04 \x01(\rR\x06splits2`\n" +
+	"\x06splits\x18\x04 \x01(\rR\x06splits\"\x82\x01\n" +
+	"\x12PushStreamsRequest\x12\x12\n" +
+	"\x04body\x18\x01 \x01(\fR\x04body\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x17\n" +
+	"\ais_json\x18\x03 \x01(\bR\x06isJson\x12)\n" +
+	"\x10content_encoding\x18\x04 \x01(\tR\x0fcontentEncoding\"j\n" +
+	"\x13PushStreamsResponse\x12\x16\n" +
+	"\x06stored\x18\x01 \x01(\rR\x06stored\x12\x1a\n" +
+	"\brejected\x18\x02 \x01(\rR\brejected\x12\x1f\n" +
+	"\vfirst_error\x18\x03 \x01(\tR\n" +
+	"firstError2\xb6\x01\n" +
 	"\vLineService\x12Q\n" +
 	"\n" +
-	"WriteLines\x12 .millstream.v1.WriteLinesRequest\x1a!.millstream.v1.WriteLinesResponseBG\n" +
+	"WriteLines\x12 .millstream.v1.WriteLinesRequest\x1a!.millstream.v1.WriteLinesResponse\x12T\n" +
+	"\vPushStreams\x12!.millstream.v1.PushStreamsRequest\x1a\".millstream.v1.PushStreamsResponseBG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -212,16 +360,20 @@ func file_millstream_v1_line_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_line_service_proto_rawDescData
 }
 
-var file_millstream_v1_line_service_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_millstream_v1_line_service_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_millstream_v1_line_service_proto_goTypes = []any{
-	(*WriteLinesRequest)(nil),  // 0: millstream.v1.WriteLinesRequest
-	(*WriteLinesResponse)(nil), // 1: millstream.v1.WriteLinesResponse
+	(*WriteLinesRequest)(nil),   // 0: millstream.v1.WriteLinesRequest
+	(*WriteLinesResponse)(nil),  // 1: millstream.v1.WriteLinesResponse
+	(*PushStreamsRequest)(nil),  // 2: millstream.v1.PushStreamsRequest
+	(*PushStreamsResponse)(nil), // 3: millstream.v1.PushStreamsResponse
 }
 var file_millstream_v1_line_service_proto_depIdxs = []int32{
 	0, // 0: millstream.v1.LineService.WriteLines:input_type -> millstream.v1.WriteLinesRequest
-	1, // 1: millstream.v1.LineService.WriteLines:output_type -> millstream.v1.WriteLinesResponse
-	1, // [1:2] is the sub-list for method output_type
-	0, // [0:1] is the sub-list for method input_type
+	2, // 1: millstream.v1.LineService.PushStreams:input_type -> millstream.v1.PushStreamsRequest
+	1, // 2: millstream.v1.LineService.WriteLines:output_type -> millstream.v1.WriteLinesResponse
+	3, // 3: millstream.v1.LineService.PushStreams:output_type -> millstream.v1.PushStreamsResponse
+	2, // [2:4] is the sub-list for method output_type
+	0, // [0:2] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
 	0, // [0:0] is the sub-list for extension extendee
 	0, // [0:0] is the sub-list for field type_name
@@ -238,7 +390,7 @@ func file_millstream_v1_line_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_line_service_proto_rawDesc), len(file_millstream_v1_line_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

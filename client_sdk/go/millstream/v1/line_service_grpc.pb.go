@@ -21,14 +21,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	LineService_WriteLines_FullMethodName = "/millstream.v1.LineService/WriteLines"
+	LineService_WriteLines_FullMethodName  = "/millstream.v1.LineService/WriteLines"
+	LineService_PushStreams_FullMethodName = "/millstream.v1.LineService/PushStreams"
 )
 
 // LineServiceClient is the client API for LineService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Stores the content of a log file. Every broker serves it for all topics.
+// Stores log lines. Every broker serves it for all topics.
 type LineServiceClient interface {
 	// Splits text into log entries, and appends them in order to one partition. An entry is a line together with its continuation
 	// lines, such as a stack trace, and its record has the time that the line states. The HTTP route `POST /v1/lines` calls this
@@ -37,6 +38,12 @@ type LineServiceClient interface {
 	// If the topic rejects every entry, the call fails with the first entry's error. It fails with REQUEST_TOO_LARGE, and stores
 	// nothing, if the text exceeds a limit. After UNAVAILABLE, the first entries may have been stored, and a retry duplicates them.
 	WriteLines(ctx context.Context, in *WriteLinesRequest, opts ...grpc.CallOption) (*WriteLinesResponse, error)
+	// Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+	// `POST /loki/api/v1/push` calls this method.
+	//
+	// Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+	// with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+	PushStreams(ctx context.Context, in *PushStreamsRequest, opts ...grpc.CallOption) (*PushStreamsResponse, error)
 }
 
 type lineServiceClient struct {
@@ -57,11 +64,21 @@ func (c *lineServiceClient) WriteLines(ctx context.Context, in *WriteLinesReques
 	return out, nil
 }
 
+func (c *lineServiceClient) PushStreams(ctx context.Context, in *PushStreamsRequest, opts ...grpc.CallOption) (*PushStreamsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PushStreamsResponse)
+	err := c.cc.Invoke(ctx, LineService_PushStreams_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LineServiceServer is the server API for LineService service.
 // All implementations must embed UnimplementedLineServiceServer
 // for forward compatibility.
 //
-// Stores the content of a log file. Every broker serves it for all topics.
+// Stores log lines. Every broker serves it for all topics.
 type LineServiceServer interface {
 	// Splits text into log entries, and appends them in order to one partition. An entry is a line together with its continuation
 	// lines, such as a stack trace, and its record has the time that the line states. The HTTP route `POST /v1/lines` calls this
@@ -70,6 +87,12 @@ type LineServiceServer interface {
 	// If the topic rejects every entry, the call fails with the first entry's error. It fails with REQUEST_TOO_LARGE, and stores
 	// nothing, if the text exceeds a limit. After UNAVAILABLE, the first entries may have been stored, and a retry duplicates them.
 	WriteLines(context.Context, *WriteLinesRequest) (*WriteLinesResponse, error)
+	// Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+	// `POST /loki/api/v1/push` calls this method.
+	//
+	// Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+	// with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+	PushStreams(context.Context, *PushStreamsRequest) (*PushStreamsResponse, error)
 	mustEmbedUnimplementedLineServiceServer()
 }
 
@@ -82,6 +105,9 @@ type UnimplementedLineServiceServer struct{}
 
 func (UnimplementedLineServiceServer) WriteLines(context.Context, *WriteLinesRequest) (*WriteLinesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WriteLines not implemented")
+}
+func (UnimplementedLineServiceServer) PushStreams(context.Context, *PushStreamsRequest) (*PushStreamsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PushStreams not implemented")
 }
 func (UnimplementedLineServiceServer) mustEmbedUnimplementedLineServiceServer() {}
 func (UnimplementedLineServiceServer) testEmbeddedByValue()                     {}
@@ -122,6 +148,24 @@ func _LineService_WriteLines_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LineService_PushStreams_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PushStreamsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LineServiceServer).PushStreams(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LineService_PushStreams_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LineServiceServer).PushStreams(ctx, req.(*PushStreamsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // LineService_ServiceDesc is the grpc.ServiceDesc for LineService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -132,6 +176,10 @@ var LineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WriteLines",
 			Handler:    _LineService_WriteLines_Handler,
+		},
+		{
+			MethodName: "PushStreams",
+			Handler:    _LineService_PushStreams_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -254,7 +254,7 @@ class SearchSpanRequest(_message.Message):
     end_offset: _builtins.int
     """The offset after the last one."""
     query: _builtins.str
-    """As in `SearchRequest`, or the plan of a LogQL query, which needs `scan_version` 2."""
+    """As in `SearchRequest`, or the plan of a LogQL query, which older leaders reject as a syntax error."""
     since_ms: _builtins.int
     """The earliest timestamp (inclusive), milliseconds since 1970 UTC."""
     until_ms: _builtins.int

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/line_service.proto.
  */
 export const file_millstream_v1_line_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBtaWxsc3RyZWFtL3YxL2xpbmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJhChFXcml0ZUxpbmVzUmVxdWVzdBIMCgR0ZXh0GAEgASgMEg0KBXRvcGljGAIgASgJEg8KB3NlcnZpY2UYAyABKAkSDAoEaG9zdBgEIAEoCRIQCgh0aW1lem9uZRgFIAEoCSJbChJXcml0ZUxpbmVzUmVzcG9uc2USDgoGc3RvcmVkGAEgASgNEhAKCHJlamVjdGVkGAIgASgNEhMKC2ZpcnN0X2Vycm9yGAMgASgJEg4KBnNwbGl0cxgEIAEoDTJgCgtMaW5lU2VydmljZRJRCgpXcml0ZUxpbmVzEiAubWlsbHN0cmVhbS52MS5Xcml0ZUxpbmVzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuV3JpdGVMaW5lc1Jlc3BvbnNlQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
+  fileDesc("CiBtaWxsc3RyZWFtL3YxL2xpbmVfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSJhChFXcml0ZUxpbmVzUmVxdWVzdBIMCgR0ZXh0GAEgASgMEg0KBXRvcGljGAIgASgJEg8KB3NlcnZpY2UYAyABKAkSDAoEaG9zdBgEIAEoCRIQCgh0aW1lem9uZRgFIAEoCSJbChJXcml0ZUxpbmVzUmVzcG9uc2USDgoGc3RvcmVkGAEgASgNEhAKCHJlamVjdGVkGAIgASgNEhMKC2ZpcnN0X2Vycm9yGAMgASgJEg4KBnNwbGl0cxgEIAEoDSJcChJQdXNoU3RyZWFtc1JlcXVlc3QSDAoEYm9keRgBIAEoDBINCgV0b3BpYxgCIAEoCRIPCgdpc19qc29uGAMgASgIEhgKEGNvbnRlbnRfZW5jb2RpbmcYBCABKAkiTAoTUHVzaFN0cmVhbXNSZXNwb25zZRIOCgZzdG9yZWQYASABKA0SEAoIcmVqZWN0ZWQYAiABKA0SEwoLZmlyc3RfZXJyb3IYAyABKAkytgEKC0xpbmVTZXJ2aWNlElEKCldyaXRlTGluZXMSIC5taWxsc3RyZWFtLnYxLldyaXRlTGluZXNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5Xcml0ZUxpbmVzUmVzcG9uc2USVAoLUHVzaFN0cmVhbXMSIS5taWxsc3RyZWFtLnYxLlB1c2hTdHJlYW1zUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUHVzaFN0cmVhbXNSZXNwb25zZUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
 
 /**
  * Text to store.
@@ -106,7 +106,84 @@ export const WriteLinesResponseSchema: GenMessage<WriteLinesResponse> = /*@__PUR
   messageDesc(file_millstream_v1_line_service, 1);
 
 /**
- * Stores the content of a log file. Every broker serves it for all topics.
+ * A request of Loki's push API.
+ *
+ * @generated from message millstream.v1.PushStreamsRequest
+ */
+export type PushStreamsRequest = Message<"millstream.v1.PushStreamsRequest"> & {
+  /**
+   * The body of the HTTP request.
+   *
+   * @generated from field: bytes body = 1;
+   */
+  body: Uint8Array;
+
+  /**
+   * Empty: `logs`.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * True if the body is JSON, and false if it is Protobuf that is compressed with Snappy.
+   *
+   * @generated from field: bool is_json = 3;
+   */
+  isJson: boolean;
+
+  /**
+   * The header `Content-Encoding` in lower case, such as `gzip`. Empty: none.
+   *
+   * @generated from field: string content_encoding = 4;
+   */
+  contentEncoding: string;
+};
+
+/**
+ * Describes the message millstream.v1.PushStreamsRequest.
+ * Use `create(PushStreamsRequestSchema)` to create a new message.
+ */
+export const PushStreamsRequestSchema: GenMessage<PushStreamsRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_line_service, 2);
+
+/**
+ * The result of `PushStreams`.
+ *
+ * @generated from message millstream.v1.PushStreamsResponse
+ */
+export type PushStreamsResponse = Message<"millstream.v1.PushStreamsResponse"> & {
+  /**
+   * The number of lines that were stored.
+   *
+   * @generated from field: uint32 stored = 1;
+   */
+  stored: number;
+
+  /**
+   * The number of lines that are invalid, or that the topic can never accept.
+   *
+   * @generated from field: uint32 rejected = 2;
+   */
+  rejected: number;
+
+  /**
+   * Why the first of these lines was rejected.
+   *
+   * @generated from field: string first_error = 3;
+   */
+  firstError: string;
+};
+
+/**
+ * Describes the message millstream.v1.PushStreamsResponse.
+ * Use `create(PushStreamsResponseSchema)` to create a new message.
+ */
+export const PushStreamsResponseSchema: GenMessage<PushStreamsResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_line_service, 3);
+
+/**
+ * Stores log lines. Every broker serves it for all topics.
  *
  * @generated from service millstream.v1.LineService
  */
@@ -125,6 +202,20 @@ export const LineService: GenService<{
     methodKind: "unary";
     input: typeof WriteLinesRequestSchema;
     output: typeof WriteLinesResponseSchema;
+  },
+  /**
+   * Appends the lines of a request of Loki's push API, each stream in order to one partition. The HTTP route
+   * `POST /loki/api/v1/push` calls this method.
+   *
+   * Invalid lines are counted in the response, and the others are stored. A missing topic that cannot be created fails the call
+   * with UNAVAILABLE, so that senders retry. After UNAVAILABLE, the first lines may have been stored, and a retry duplicates them.
+   *
+   * @generated from rpc millstream.v1.LineService.PushStreams
+   */
+  pushStreams: {
+    methodKind: "unary";
+    input: typeof PushStreamsRequestSchema;
+    output: typeof PushStreamsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_millstream_v1_line_service, 0);
