@@ -67,7 +67,8 @@ services:
       MILLSTREAM_PROCESS__ROLES: broker
       MILLSTREAM_ADVERTISED__LISTENERS: broker-1:9092
       MILLSTREAM_SYSLOG__LISTENER: 0.0.0.0:5514
-    ports: ["127.0.0.1:5514:5514/udp"]
+    # Loki's senders on the host find the HTTP API at their usual port.
+    ports: ["127.0.0.1:3100:9092", "127.0.0.1:5514:5514/udp"]
     volumes: ["broker-1:/var/lib/millstream", "archive:/archive"]
   broker-2:
     <<: *node
@@ -113,10 +114,12 @@ services:
       - ./grafana/provisioning/datasources:/etc/grafana/provisioning/datasources:ro
       - ./grafana/provisioning/dashboards:/etc/grafana/provisioning/dashboards:ro
       - ./grafana:/etc/grafana/dashboards:ro
+      - grafana:/var/lib/grafana
     ports: ["127.0.0.1:3000:3000"]
 
 volumes:
   archive: {}
+  grafana: {}
   metadata-1: {}
   metadata-2: {}
   metadata-3: {}
