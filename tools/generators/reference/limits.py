@@ -26,11 +26,16 @@ from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.loki import parameters
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.fields import call
 from millstream_server.logs.queries.fields.tallying import pruning
 from millstream_server.logs.queries.fields.totals import _LISTED_BYTES_MAX
 from millstream_server.logs.queries.language import parser
+from millstream_server.logs.queries.logql.calls.lines import _RESULT_MIB_MAX
+from millstream_server.logs.queries.logql.samples.totals import _POINTS_MAX
+from millstream_server.logs.queries.logql.streams.listing import ITEMS_MAX
+from millstream_server.logs.queries.logql.syntax.tokens import TOKENS_MAX
 from millstream_server.logs.queries.patterns import listing
 from millstream_server.logs.queries.scanning import hits
 from millstream_server.node.config import NodeConfig
@@ -92,6 +97,15 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Top values of a count | {request._TOP_MAX:,} |
 | Fields in a listing | {pruning.FIELDS_MAX:,}, with {call._TOP_MAX:,} values each and {_size(_LISTED_BYTES_MAX)} of values in total |
 | Patterns in a result | {listing._LIMIT_MAX:,} |
+
+## Loki's queries
+
+{head}
+| Live views per broker | Three quarters of `search.max.concurrent` |
+| A query in LogQL | {_size(parameters.BYTES_MAX)} with its parameters, and {TOKENS_MAX:,} tokens |
+| Lines in a result | {parameters._LIMIT_MAX:,}, and {_RESULT_MIB_MAX} MiB |
+| Points of a range aggregation | {parameters._STEPS_MAX:,} in each series, and {_POINTS_MAX:,} in total |
+| Labels, values or series in a list | {ITEMS_MAX:,} |
 
 ## Alerts and saved searches
 
