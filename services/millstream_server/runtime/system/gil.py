@@ -26,7 +26,7 @@ def in_slices(*buffers: bytes | memoryview) -> Iterator[memoryview]:
     """Yield slices to hash or compress, with the same pauses. Such work releases the GIL, but a
     thread that wakes up on the same processor would wait for the end of the kernel's time slice."""
     return sharing_gil(
-        view[position : position + _SLICE_BYTES]
-        for view in map(memoryview, buffers)
-        for position in range(0, len(view), _SLICE_BYTES)
+        memoryview(data)[position : position + _SLICE_BYTES]
+        for data in buffers
+        for position in range(0, len(data), _SLICE_BYTES)
     )
