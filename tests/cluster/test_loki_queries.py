@@ -181,6 +181,33 @@ def test_tenants_select_topics(address, tenants, apps):
     assert get(address, "label/app/values", {"X-Scope-OrgID": tenants}).data == apps
 
 
+def test_the_tenant_fake_pushes_to_the_default_topic_and_queries_all_tenants(address):
+    fake, past = {"X-Scope-OrgID": "fake"}, at(-8 * 3600)
+    for headers in (fake, {"X-Scope-OrgID": "team"}):
+        push(address, "old", [[past, "line"]], headers)
+    reply = get(address, "label/topic/values", fake, query='{app="old"}', start=0)
+    assert reply.data == ["logs", "logs.team"]
+
+
+@pytest.mark.parametrize(
+    ("route", "query", "warns"),
+    [
+        ("query_range", '{a="b"} | json | topic="orders"', True),
+        ("query_range", '{a="b"} | logfmt topic | c="d" or topic > 1', True),
+        ("query_range", 'sum by (topic) (rate({a="b"} | json [1m])) > 1', True),
+        ("query", 'max_over_time({a="b"} | json | unwrap c [1m]) by (topic)', True),
+        ("query", 'max_over_time({a="b"} | json | unwrap c | topic="d" [1m])', True),
+        ("query", 'sum by (topic) (rate({a="b"}[1m]))', False),
+        ("query_range", '{topic="a"} | topic="a" | json | topic_extracted="b"', False),
+        ("query_range", '{a="b"} | json c="d" | topic="logs"', False),
+        ("query_range", '{a="b"} | json | label_format topic=topic_extracted | topic="c"', False),
+    ],
+)
+def test_using_topic_after_a_parser_gives_a_warning(grafana, route, query, warns):
+    warnings = grafana(route, query=query).json.get("warnings", [])
+    assert ["topic_extracted" in warning for warning in warnings] == [True] * warns
+
+
 @pytest.mark.parametrize(
     ("route", "parameters", "status", "words"),
     [
@@ -194,6 +221,7 @@ def test_tenants_select_topics(address, tenants, apps):
         ("index/volume", {}, 404, "'index/volume'"),
         ("push/loki/api/v1/push", {}, 404, "only the broker's address"),
         ("labels", {"headers": {"X-Scope-OrgID": "fake|team"}}, 400, "X-Scope-OrgID"),
+        ("labels", {"headers": {"X-Scope-OrgID": "a|" * 1000 + "a"}}, 400, "1000 tenants"),
         ("rules", {}, 404, "Grafana-managed"),
     ],
 )
@@ -244,5 +272,7 @@ def test_a_lost_partition_is_a_warning_for_lines_and_an_error_for_metrics():
     for reply in (lines, labels):
         [warning] = reply.result().json["warnings"]
         assert "logs" in warning
+        assert warning.endswith(".")
     assert count.result().status == 503
     assert "logs" in count.result().text
+    assert ". If the query does not need these topics, add a matcher" in count.result().text

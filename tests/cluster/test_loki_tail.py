@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import time
+from contextlib import ExitStack
 from urllib.parse import urlencode
 
 import pytest
@@ -15,6 +16,7 @@ from millstream import NewTopic
 from millstream.v1.security_service_pb2 import RevokeTokenRequest
 from tests.cluster.dashboards import all_panels, expressions
 from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.loki_queries import get
 from tests.cluster.prometheus import DEPLOY
 from tests.cluster.syslog_node import syslog_node
 from tests.cluster.uploads import post
@@ -135,6 +137,14 @@ def test_closing_the_websocket_frees_the_search(node):
             assert client.ping().wait(LIMIT_S)
 
 
+def test_tails_leave_a_search_slot_for_queries(node):
+    with ExitStack() as tails:
+        for _ in range(SEARCHES_MAX - 1):
+            tails.enter_context(tail(node.address, '{a="b"}'))
+        assert rejection(node.address, '{a="b"}')[0] == 429
+        assert get(node.address, "labels").status == 200
+
+
 def test_the_dashboard_shows_the_warnings_that_compose_ships(node):
     node.send("tcp", [b"." * 200_000])
     node.wait_for_log("a message exceeds")
@@ -166,12 +176,15 @@ def test_a_tail_has_only_readable_lines_and_stops_when_access_is_withdrawn(tmp_p
         for topic in ("logs", "logs.a"):
             upload(address, "shop", [topic], topic, admin)
         assert rejection(address, query)[0] == 401
+        assert rejection(address, '{topic="logs"}', login)[0] == 403
         with tail(address, query, login) as client:
             assert receive(client, 1) == ["logs.a"]
             secured.add_acls(acl("grafana", "READ", "topic:logs.a", deny=True))
             frame = close_frame(client)
             assert frame.code == 1008
             assert "READ on topic 'logs.a'" in frame.reason
+        assert rejection(address, query, login | {"X-Scope-OrgID": "a"})[0] == 403
         with tail(address, query, login) as client:
+            assert "no log topic" in json.loads(client.recv(LIMIT_S))["warnings"][0]
             secured.admin.security.RevokeToken(RevokeTokenRequest(token_id=token))
             assert close_frame(client).code == 1008

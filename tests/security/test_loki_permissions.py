@@ -80,11 +80,36 @@ def test_permissions_filter_lines_counts_and_lists(secured, ask):
     assert count == "1"
 
 
-def test_naming_a_forbidden_topic_or_tenant_grants_nothing(token, ask):
-    tenant = bearer(token) | {"X-Scope-OrgID": "secret"}
-    assert ask("query_range", query='{topic="logs.secret"}').lines == []
-    assert ask("query_range", headers=tenant, query=ALL).lines == []
-    assert ask("labels", headers=tenant).data == []
+def replies_of_all_routes(ask, selector, headers):
+    ask = partial(ask, headers=headers)
+    for route in ("query_range", "labels", "label/topic/values", "index/stats"):
+        yield ask(route, query=selector)
+    for route in ("query", "query_range"):
+        yield ask(route, query=f"sum(rate({selector}[1h])) or vector(0)")
+    yield ask("series", match=[ALL, selector])
+
+
+@pytest.mark.parametrize("name", ["secret", "missing"])
+def test_naming_a_forbidden_topic_or_tenant_is_denied(token, ask, name):
+    denial = f"User:reader does not have the permission READ on topic 'logs.{name}'\n"
+    for selector, tenants in ((f'{{topic="logs.{name}"}}', ""), (ALL, name), (ALL, f"open|{name}")):
+        headers = bearer(token) | {"X-Scope-OrgID": tenants}
+        for reply in replies_of_all_routes(ask, selector, headers):
+            assert (reply.status, reply.text) == (403, denial)
+
+
+@pytest.mark.parametrize("selector", [ALL, '{topic="logs.open"}', '{topic=~"logs.sec.*"}'])
+def test_patterns_and_readable_topics_give_no_warning(token, ask, selector):
+    for reply in replies_of_all_routes(ask, selector, bearer(token)):
+        assert "warnings" not in reply.json
+
+
+def test_a_caller_without_a_readable_log_topic_gets_a_warning(secured, ask):
+    writer = bearer(secured.token("writer", ("WRITE", "topic:logs.open")))
+    for selector in (ALL, '{topic=~".+"}'):
+        for reply in replies_of_all_routes(ask, selector, writer):
+            [warning] = reply.json["warnings"]
+            assert "no log topic that User:writer may read" in warning
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ from millstream_server.broker.produce import produce_stream
 from millstream_server.kafka.port import limits as port_limits
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.security.quotas import accounts
+from tests.cluster import loki_queries
 from tests.fakes.kafka_client import KafkaClient
 from tests.security.kafka_requests import codes, end_offset, produce
 from tests.security.kafka_requests import request as kafka_request
@@ -204,6 +205,19 @@ async def test_a_search_is_charged(secured, limit, quota):
         assert search_twice()[1].metadata["quota"] == quota
     else:
         assert await held_until_lifted(limit, asyncio.to_thread(search_twice)) == [None, None]
+
+
+def test_a_loki_query_is_charged_as_a_search(secured, limit):
+    token = secured.token("grafana")
+    assert publish(secured.client(token), "loki") is None
+    login = {"authorization": f"Bearer {token}"}
+    ask = partial(loki_queries.get, secured.addresses[0], "labels", login, query='{topic="loki"}')
+    limit(search_percentage=0.0001)
+    _, second = ask(), ask()
+    assert second.status == 429
+    assert "search_percentage" in second.text
+    limit()
+    assert "topic" in ask().data
 
 
 @pytest.mark.parametrize("protocol", ["grpc", "kafka"])

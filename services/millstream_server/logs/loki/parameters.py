@@ -19,6 +19,8 @@ _LIMIT_MAX = 50_000
 _STEP_NS_MIN = 10**6
 _SECONDS = re.compile(r"([0-9]{1,10})(?:\.([0-9]*))?")
 _INTEGER = re.compile(r"[0-9]{1,19}")
+# The unit in which a number with this many digits is a time from 2001 to 2286.
+_MISTAKEN_UNITS = {13: "milliseconds", 16: "microseconds"}
 _RFC_3339 = re.compile(r"([0-9-]{10}T[0-9:]{8})(?:\.([0-9]+))?(Z|[ +-][0-9:]{5})")
 
 
@@ -83,6 +85,12 @@ class Parameters:
         if time_ns is None or not 0 <= time_ns < 2**63:
             raise self._invalid(
                 name, "a time from 1970 to 2262, in Unix nanoseconds, Unix seconds or RFC 3339"
+            )
+        # A start that is too early hides no lines.
+        if name != "start" and text.isdigit() and (unit := _MISTAKEN_UNITS.get(len(text))):
+            raise LogQLError(
+                f"{name}: {text} seems to be in {unit}, but would be read as nanoseconds, which is "
+                "a time in 1970; use Unix nanoseconds, Unix seconds or RFC 3339"
             )
         return time_ns
 

@@ -12,6 +12,7 @@ from millstream_server.logs.loki import encoding
 from millstream_server.logs.loki.http_endpoint import request_of, respond_error, serve_query
 from millstream_server.logs.loki.parameters import HOUR_NS, Parameters
 from millstream_server.logs.loki.service import METHOD
+from millstream_server.logs.queries.logql.calls.checks import check_queries
 from millstream_server.logs.queries.logql.calls.context import QueryContext
 from millstream_server.logs.queries.logql.calls.lines import follow_lines
 from millstream_server.runtime.web.call import WebCall, WebContext
@@ -48,6 +49,7 @@ async def tail_messages(
     """
     query, categorized = parameters.log_query(), parameters.categorized
     start_ns = parameters.time_ns("start", parameters.now_ns - HOUR_NS)
+    warnings = await check_queries(context, query)
     async with aclosing(follow_lines(context, query, start_ns, limit=parameters.limit())) as steps:
         async for lines in steps:
             streams = bytearray()
@@ -57,8 +59,9 @@ async def tail_messages(
                     streams.clear()
                 # Each line is a stream of its own, to keep the order of lines with other labels.
                 streams += b"".join(encoding.streams([entry], categorized=categorized))[1:-1] + b","
-            has_news = streams or lines.warnings
-            yield _message(streams, lines.warnings, categorized) if has_news else b""
+            warnings += lines.warnings
+            yield _message(streams, warnings, categorized) if streams or warnings else b""
+            warnings.clear()
 
 
 def _message(streams: bytearray, warnings: Sequence[str], categorized: bool) -> bytes:

@@ -17,6 +17,7 @@ from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.search import Search
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256
@@ -37,6 +38,7 @@ class Searches:
         self.partitions = context.local
         self._memory = MergeMemory(context.memory_bytes)
         self._running = 0
+        self._tails = 0
         self._waiting = 0
         self._slot_freed = asyncio.Event()
 
@@ -50,9 +52,17 @@ class Searches:
                     yield response
 
     @contextlib.contextmanager
-    def admitted(self) -> Iterator[SearchContext]:
-        """Count a call as a running search. Raises ServiceError THROTTLED."""
+    def admitted(self, *, is_tail: bool = False) -> Iterator[SearchContext]:
+        """Count a call as a running search. Loki's tails stay open, so they must leave some slots
+        for other calls. Raises ServiceError THROTTLED."""
         context = self._context
+        if is_tail and self._tails >= max(1, context.searches_max * 3 // 4):
+            raise ServiceError(
+                Reason.THROTTLED,
+                f"this broker already runs {self._tails} tails, which may use three quarters of "
+                "search.max.concurrent; close a tail or raise that setting",
+                retry_after_ms=_RETRY_AFTER_MS,
+            )
         if self._running >= context.searches_max:
             raise ServiceError(
                 Reason.THROTTLED,
@@ -60,10 +70,12 @@ class Searches:
                 retry_after_ms=_RETRY_AFTER_MS,
             )
         self._running += 1
+        self._tails += is_tail
         try:
             yield context
         finally:
             self._running -= 1
+            self._tails -= is_tail
             self._slot_freed.set()
 
     async def wait_for_slot(self) -> None:
@@ -119,6 +131,22 @@ class Searches:
         async with contextlib.aclosing(search.responses()) as responses:
             async for response in responses:
                 yield response
+
+    async def access_hints(
+        self, caller: Caller, pattern: str, accepts_topic: Callable[[str], bool]
+    ) -> list[str]:
+        """Return a hint if ACLs leave a caller neither a selected topic nor any log topic. That is
+        not an error, because a topic that the caller may read can be created later."""
+        access, log_topics = caller.access, self._context.log_topics
+        if not access.enforced:
+            return []
+        selected = Scope([pattern], log_topics, access, accepts_topic)
+        if any(map(selected.includes, self._routing.image.topics.values())):
+            return []
+        await self._refresh()
+        logs = Scope([LOG_TOPICS], log_topics, access)
+        hints = logs.hints(self._routing.image, principal_text(caller.principal))
+        return [f"{hint.text} A query needs the permission READ on its topics." for hint in hints]
 
     async def _refresh(self) -> None:
         # A pattern must also find a topic that was just created through another node.

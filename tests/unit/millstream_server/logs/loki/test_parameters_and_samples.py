@@ -23,11 +23,19 @@ def parameters(text):
         ("1700000000.000000001", 1_700_000_000 * NS + 1),
         ("2023-11-14T22:13:20.000000001Z", 1_700_000_000 * NS + 1),
         ("2023-11-14T23:13:20+01:00", 1_700_000_000 * NS),
+        ("1700000000.50", 1_700_000_000 * NS + NS // 2),
         ("", 5),
     ],
 )
 def test_a_time_keeps_its_nanoseconds(text, time_ns):
     assert parameters(f"time={text}").time_ns("time", 5) == time_ns
+
+
+@pytest.mark.parametrize("name", ["end", "time"])
+@pytest.mark.parametrize(("unit", "factor"), [("milliseconds", 10**3), ("microseconds", 10**6)])
+def test_a_time_in_another_unit_is_rejected(name, unit, factor):
+    with pytest.raises(LogQLError, match=f"^{name}: .* in {unit}"):
+        parameters(f"{name}={1_700_000_000 * factor}").time_ns(name, 0)
 
 
 @pytest.mark.parametrize(

@@ -13,3 +13,8 @@ class QueryContext(NamedTuple):
     caller: Caller
     #: If there are any, the query covers only the topic ``logs.NAME`` of each tenant.
     tenants: tuple[str, ...] = ()
+
+    @property
+    def tenant_topics(self) -> list[str]:
+        """The topic of each tenant."""
+        return [f"logs.{tenant}" for tenant in self.tenants]

@@ -24,8 +24,10 @@ async def range_samples(
     if failures := await aggregate(context, node.query, totals.windows.times_ms, totals):
         raise ServiceError(
             Reason.UNAVAILABLE,
-            "a metric query does not evaluate partial data: "
-            + " ".join(failures[:_LISTED_FAILURES_MAX]),
+            "a metric query does not evaluate partial data. "
+            + " ".join(failures[:_LISTED_FAILURES_MAX])
+            + ' If the query does not need these topics, add a matcher such as topic="NAME" to '
+            "its selector.",
         )
     for _ in totals.write(matrix):
         await asyncio.sleep(0)

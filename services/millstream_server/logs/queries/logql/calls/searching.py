@@ -1,6 +1,6 @@
 """Runs a selector and its pipeline as a search."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as pb
@@ -24,6 +24,16 @@ def plan_of(query: LogQuery) -> str:
     return PLAN_PREFIX + format_query(LogQuery(matchers, query.stages))
 
 
+def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callable[[str], bool]]:
+    """Return a pattern for the topics of a query, and a test that their names must also pass."""
+    matchers = [matcher for matcher in query.matchers if matcher.name == TOPIC]
+    tests = list(map(acceptor_for, matchers))
+    if context.tenants:
+        tests.append(set(context.tenant_topics).__contains__)
+    names_topics = context.tenants or any(matcher.operator in ("=", "=~") for matcher in matchers)
+    return "*" if names_topics else LOG_TOPICS, lambda name: all(test(name) for test in tests)
+
+
 def search(
     context: QueryContext,
     query: LogQuery,
@@ -32,20 +42,10 @@ def search(
     options: pb.SearchRequest,
 ) -> AsyncGenerator[pb.SearchResponse, None]:
     """Yield the responses of a search over the selected topics. Raises ServiceError."""
-    matchers = [matcher for matcher in query.matchers if matcher.name == TOPIC]
-    tests = list(map(acceptor_for, matchers))
-    if context.tenants:
-        tests.append({f"logs.{tenant}" for tenant in context.tenants}.__contains__)
-    names_topics = context.tenants or any(matcher.operator in ("=", "=~") for matcher in matchers)
-    request = pb.SearchRequest(topics=["*" if names_topics else LOG_TOPICS], query=plan_of(query))
+    pattern, accepts_topic = topic_selection(context, query)
+    request = pb.SearchRequest(topics=[pattern], query=plan_of(query))
     request.MergeFrom(options)
-    return context.searches.run_plan(
-        request,
-        context.caller,
-        aggregation,
-        times_ms,
-        lambda name: all(accepts(name) for accepts in tests),
-    )
+    return context.searches.run_plan(request, context.caller, aggregation, times_ms, accepts_topic)
 
 
 async def aggregate(
@@ -67,7 +67,8 @@ def failures_in(progress: pb.SearchProgress) -> list[str]:
     """Describe the partitions that could not be searched completely."""
     sentences = [
         f"Partition {failure.topic}:{failure.partition} could not be searched completely: "
-        f"{_OLD_LEADER if failure.error == Reason.INVALID_REQUEST.number else ''}{failure.message}"
+        f"{_OLD_LEADER if failure.error == Reason.INVALID_REQUEST.number else ''}"
+        f"{failure.message.removesuffix('.')}."
         for failure in progress.failures[:_FAILURES_MAX]
     ]
     if len(progress.failures) > _FAILURES_MAX:
