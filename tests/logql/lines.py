@@ -18,6 +18,7 @@ TIMES_NS = [
     for distance in (-1_500_000, -MS, -1, 0, 1, 400_000, MS, 123 * MS)
 ]
 _LEVELS = {"info": "info", "warning": "warn", "error": "error", "": "unknown"}
+_PUSHED_LEVELS = ["warning", "error", "loud", "", "", ""]
 _FIELDS = {
     "level": list(_LEVELS),
     "service": ["api", "api", "API", "billing", ""],
@@ -53,11 +54,23 @@ def push_lines(address, random, tenant):
     for time_ns in random.sample(TIMES_NS, len(TIMES_NS)):
         text, labels = _random_line(random, ["json", "logfmt", "text"], {})
         pushed = _chosen(random, {name: STREAM_LABELS[name] for name in ("env", "host")})
-        service = random.choice(["api", "billing"])
-        pushed[random.choice(["app", "service_name"])] = service
+        pushed |= _chosen(random, {"hostname": ["node-1", "", ""], "severity": _PUSHED_LEVELS})
+        if service := random.choice(["api", "api", "billing", ""]):
+            pushed[random.choice(["app", "service_name"])] = service
         metadata = _chosen(random, {"trace_id": ["t1", "t2", ""], "status": ["200", "", "", ""]})
+        metadata |= _chosen(random, {"lvl": _PUSHED_LEVELS})
+        levels = [pushed.get("severity"), metadata.get("lvl")]
+        known = (_LEVELS[level] for level in levels if level in _LEVELS)
+        labels = pushed | {
+            "topic": f"logs.{tenant}",
+            "service_name": service or "unknown_service",
+            "detected_level": next(known, labels["detected_level"]),
+        }
+        if host := pushed.get("host", pushed.get("hostname")):
+            labels["host"] = host
+        else:
+            metadata |= _chosen(random, {"host": STREAM_LABELS["host"]})
         streams.append((pushed, [(time_ns, text, metadata)]))
-        labels |= pushed | {"topic": f"logs.{tenant}", "service_name": service}
         lines.append(Line(time_ns, text, labels, metadata))
     headers = {"Content-Type": "application/x-protobuf", "X-Scope-OrgID": tenant}
     assert push(address, as_protobuf(*streams), headers) == (204, "")

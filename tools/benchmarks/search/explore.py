@@ -34,7 +34,7 @@ _HISTOGRAM = (
     f"sum by (level, detected_level) (count_over_time({_SELECTOR} | drop __error__[{_STEP_MS}ms]))"
 )
 _SOURCE = re.compile(r'"service":"(\w+)","host":"([\w-]+)"')
-_COMMON_LABELS = ("detected_level", "host", "service_name", "topic")
+_COMMON_LABELS = ("detected_level", "service_name", "topic")
 
 
 def measure_explore(megabytes: int, repeat: int, report: Report) -> None:
@@ -46,6 +46,7 @@ def measure_explore(megabytes: int, repeat: int, report: Report) -> None:
             progress(f"writing {lines.count:,} {column} lines")
             if column == _PRODUCED:
                 send(node.address, topic, lines)
+                names.append("host")
             else:
                 _push(node.address, lines)
                 names += _pod_labels("", "")

@@ -21,6 +21,8 @@ Pairs = tuple[tuple[str, str], ...]
 # Grafana's histogram groups by `level`. Other metadata may differ in every line.
 _METADATA_KEPT = ("level", *SOURCE_HEADERS)
 _CACHED_FIELDS_MAX = 16
+# The host of pushed lines that have none. Unlike None, it is not replaced by the line's field.
+_NO_HOST = ""
 _PREFIXES = (streams.LABEL_PREFIX, streams.LABEL_OR_METADATA_PREFIX, PUSHED_FIELD)
 
 
@@ -33,11 +35,14 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
     metadata: Pairs = ()
 
     def cell(self, field: str) -> Cell:
-        """Return the cell of a label field, or None if the headers have no value for it."""
+        """Return the cell of a label field, or None if the headers do not determine it."""
         if field == PUSHED_FIELD:
             return None if self.labels is None else "true"
         name = label_name(field)
         value = dict(self.labels or ()).get(name)
+        if not value and name == streams.HOST and self.labels is not None:
+            visible = () if field.startswith(streams.LABEL_PREFIX) else self.metadata
+            return dict(visible).get(name, _NO_HOST)
         if value or name in DERIVED_FROM or field.startswith(streams.LABEL_PREFIX):
             return value
         metadata = dict(self.metadata)
@@ -61,20 +66,21 @@ class Origins(NamedTuple):
         numbers: dict[Origin, int] = {}
 
         @cache
-        def number_of(pushed: Headers | None, metadata: Pairs) -> int:
-            labels = None if pushed is None else tuple(streams.pushed_labels(pushed).items())
+        def number_of(pushed: Headers | None, metadata: Pairs, level: str) -> int:
+            labels = None if pushed is None else tuple(streams.pushed_labels(pushed, level).items())
             return numbers.setdefault(Origin(labels, metadata), len(numbers))
 
         @cache
-        def kept(metadata: Headers) -> Pairs:
+        def kept(metadata: Headers) -> tuple[Pairs, str]:
             pairs = streams.named_values(metadata).items()
-            return tuple([(name, text if name in _METADATA_KEPT else "") for name, text in pairs])
+            shortened = [(name, text if name in _METADATA_KEPT else "") for name, text in pairs]
+            return tuple(shortened), streams.pushed_level(metadata)
 
         rows = headers or [()]
         if rows.count(rows[0]) == len(rows):
             rows = rows[:1]
         parts = map(streams.split_headers, map(tuple, rows))
-        codes = np.array([number_of(pushed, kept(metadata)) for pushed, metadata in parts])
+        codes = np.array([number_of(pushed, *kept(metadata)) for pushed, metadata in parts])
         return cls(np.broadcast_to(codes, row_count), list(numbers), {})
 
     def cells(self, field: str) -> Cells:
@@ -116,6 +122,9 @@ def with_labels(
                 pushed = both.codes[len(own.distinct) :].take(cells.codes)
                 codes = np.where(cells.codes == cells.distinct.index(None), codes, pushed)
             cells = Cells(codes, both.distinct)
+        if name == streams.HOST and _NO_HOST in cells.distinct:
+            hosts = Cells.of([None if cell == _NO_HOST else cell for cell in cells.distinct])
+            cells = Cells(hosts.codes.take(cells.codes), hosts.distinct)
         columns[field] = cells
     return table._replace(columns=columns)
 

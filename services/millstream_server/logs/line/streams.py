@@ -12,14 +12,14 @@ Any producer can write these headers. A record whose last header does not fit wa
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, TypeVar
 from zlib import crc32
 
 from millstream_server.logs.line.fields import STREAM_HEADER, Field, Line, without_surrogates
 from millstream_server.logs.line.fine_time import NANOS_PER_MS, nanos_of
-from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
+from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank, rank_of
 
 Headers = Sequence[tuple[str, bytes | None]]
 Labels = dict[str, str]
@@ -31,7 +31,8 @@ EXPORTED_TOPIC = "exported_topic"
 UNKNOWN_SERVICE, UNKNOWN_LEVEL = "unknown_service", "unknown"
 #: The suffix for a name that a label already has.
 EXTRACTED = "_extracted"
-#: The labels that come from a field of the line, unless they were pushed.
+#: The labels that come from a field of the line. The text of a pushed line must not split its
+#: stream, so it can give only the level, which Grafana receives as metadata.
 DERIVED_FROM = {SERVICE_NAME: Field("service"), HOST: Field("host"), DETECTED_LEVEL: LEVEL}
 
 #: Tables of cells have fields with these prefixes, which no stored column can have.
@@ -52,6 +53,12 @@ _SERVICE_LABELS = (
     "workload",
     "job",
 )
+_HOST_LABELS = (HOST, "hostname", "host_name", "node_name", "nodename", "k8s_node_name")
+_LEVEL_NAMES = frozenset(
+    spelling
+    for name in (*LEVEL.header_names, "severity", "severity_text", "lvl", "log_level")
+    for spelling in (name, name.upper(), name.title())
+)
 _LEVEL_SPELLINGS = {
     "success": "info",
     "notice": "info",
@@ -62,6 +69,8 @@ _LEVEL_SPELLINGS = {
 _DERIVED_LENGTH_MAX = 2048
 _MARK = re.compile(rb"([0-9]{1,6}),([0-9]),([0-9]{1,6})")
 _NOT_IN_NAMES = re.compile("[^a-zA-Z0-9_]")
+_CACHED_STREAMS_MAX, _CACHED_LABELS_MAX, _CACHED_LABEL_BYTES_MAX = 1024, 64, 4096
+_cached_labels: dict[Headers, Labels] = {}
 
 
 class PushedStream:
@@ -70,7 +79,7 @@ class PushedStream:
     def __init__(self, labels: Mapping[str, str]) -> None:
         self._labels = labels = {name: value for name, value in sorted(labels.items()) if value}
         added = {}
-        if "service" not in labels and (service := _service_in(labels)):
+        if "service" not in labels and (service := _first_of(_SERVICE_LABELS, labels)):
             added["service"] = service
         level = labels.get(DETECTED_LEVEL, UNKNOWN_LEVEL)
         if level != UNKNOWN_LEVEL and LEVEL.header_names.isdisjoint(labels):
@@ -103,25 +112,37 @@ def without_mark(headers: Headers) -> Headers:
     return headers[:-1] if headers and headers[-1][0] == STREAM_HEADER else headers
 
 
-def pushed_labels(label_headers: Headers) -> Labels:
-    """Return the labels that the first result of ``split_headers`` determines."""
-    labels = named_values(label_headers)
-    if TOPIC in labels:
-        name = EXPORTED_TOPIC
-        while name in labels:
-            name = f"exported_{name}"
-        labels[name] = labels.pop(TOPIC)
-    if service := _service_in(labels):
-        labels[SERVICE_NAME] = service
-    return labels
+def pushed_labels(label_headers: Headers, metadata_level: str) -> Labels:
+    """Return the labels that a line's headers determine, given the ``pushed_level`` of its
+    metadata. The caller may change the result."""
+    if (labels := _cached_labels.get(key := tuple(label_headers))) is None:
+        labels = _decoded_labels(key)
+        size = sum(len(name) + len(value or b"") for name, value in key)
+        if len(key) <= _CACHED_LABELS_MAX and size <= _CACHED_LABEL_BYTES_MAX:
+            if len(_cached_labels) >= _CACHED_STREAMS_MAX:
+                _cached_labels.clear()
+            _cached_labels[key] = labels
+    return {DETECTED_LEVEL: metadata_level} | labels if metadata_level else labels.copy()
+
+
+def pushed_level(headers: Headers) -> str:
+    """Return ``detected_level`` if these labels or metadata name a known level, or an empty text.
+    ``level`` takes precedence over its aliases."""
+    level = ""
+    for name, value in headers:
+        if name in _LEVEL_NAMES and value and (not level or name == LEVEL.name):
+            text = value.decode("utf-8", "replace")
+            if (rank := rank_of(text)) is not None:
+                level = level_label(rank, [text])
+    return level
 
 
 def stream_labels(line: Line) -> Labels:
     """Return all labels of a line. None of them is empty."""
-    labels = pushed_labels(split_headers(line.headers)[0] or ())
+    labels, derived = _header_labels(line.headers)
     labels[TOPIC] = line.topic
-    for name in DERIVED_FROM:
-        if name not in labels and (value := derived_label(line, name)):
+    for name in derived:
+        if value := derived_label(line, name):
             labels[name] = value
     return labels
 
@@ -130,18 +151,18 @@ def stream_label(line: Line, name: str) -> str:
     """Return one label of a line, or an empty text. This parses less than ``stream_labels``."""
     if name == TOPIC:
         return line.topic
-    if (pushed := split_headers(line.headers)[0]) and (value := pushed_labels(pushed).get(name)):
-        return value
-    return derived_label(line, name) if name in DERIVED_FROM else ""
+    labels, derived = _header_labels(line.headers)
+    return derived_label(line, name) if name in derived else labels.get(name, "")
 
 
 def structured_metadata(headers: Headers, labels: Mapping[str, str]) -> Labels:
     """Return the metadata of a line with these labels, except pairs that repeat a label."""
     metadata = {}
-    for name, value in named_values(split_headers(headers)[1]).items():
+    pushed, others = split_headers(headers)
+    for name, value in named_values(others).items():
         if labels.get(name) != value:
             free_name = name
-            while free_name in labels or free_name == HOST:
+            while free_name in labels or (free_name == HOST and pushed is None):
                 free_name += EXTRACTED
             metadata[free_name] = value
     return metadata
@@ -243,8 +264,32 @@ def _level_texts(line: Line) -> Iterable[str]:
     yield from LEVEL.texts(line)
 
 
-def _service_in(labels: Mapping[str, str]) -> str | None:
-    return next(filter(None, map(labels.get, _SERVICE_LABELS)), None)
+def _header_labels(headers: Headers) -> tuple[Labels, Collection[str]]:
+    """Return the pushed labels, and the names of the labels that the line's fields determine."""
+    pushed, metadata = split_headers(headers)
+    if pushed is None:
+        return {}, DERIVED_FROM
+    labels = pushed_labels(pushed, pushed_level(metadata))
+    return labels, () if DETECTED_LEVEL in labels else (DETECTED_LEVEL,)
+
+
+def _decoded_labels(label_headers: Headers) -> Labels:
+    labels = named_values(label_headers)
+    if TOPIC in labels:
+        name = EXPORTED_TOPIC
+        while name in labels:
+            name = f"exported_{name}"
+        labels[name] = labels.pop(TOPIC)
+    labels[SERVICE_NAME] = _first_of(_SERVICE_LABELS, labels) or UNKNOWN_SERVICE
+    if host := _first_of(_HOST_LABELS, labels):
+        labels[HOST] = host
+    if level := pushed_level(label_headers):
+        labels.setdefault(DETECTED_LEVEL, level)
+    return labels
+
+
+def _first_of(names: Iterable[str], labels: Mapping[str, str]) -> str | None:
+    return next(filter(None, map(labels.get, names)), None)
 
 
 def _encoded(pairs: Iterable[tuple[str, str]]) -> Headers:

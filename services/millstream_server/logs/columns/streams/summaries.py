@@ -30,7 +30,7 @@ from millstream_server.logs.columns.streams.counts import (
     row_entries,
 )
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
-from millstream_server.logs.line.streams import DERIVED_FROM, derived_label
+from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
 
 _ORIGINS_MAX = 4096
 _ENTRIES_MAX = 4096
@@ -83,7 +83,7 @@ def _resolved(name: str, cells: Cells, lines: Lines) -> Cells:
         return cells
     found = cells.at(np.arange(len(cells.codes)))
     for row in rows:
-        found[row] = derived_label(lines.line(row), name) or None
+        found[row] = stream_label(lines.line(row), name) or None
     return Cells.of(found)
 
 
@@ -157,7 +157,11 @@ class StreamSummaries:
     def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
         """Return the row groups in which all of a label's cells are accepted, and those in which
         any may be."""
+        verdict = FieldTable(self._group_count, {}).undecided()
         if (name := label_name(field)) in DERIVED_FROM:
+            label = label_field(name)
+            if field != label and any(one.cell(field) != one.cell(label) for one in self._origins):
+                return verdict  # The values do not include pushed metadata.
             at = list(DERIVED_FROM).index(name)
             cells = Cells(np.arange(len(self._values)), self._values)
             used = {number: each.values[at] for number, each in self._groups.items() if each.values}
@@ -165,7 +169,6 @@ class StreamSummaries:
             cells = self._origin_cells(field)
             used = {number: each.origins for number, each in self._groups.items()}
         certain, possible = cells.test(accepts)
-        verdict = FieldTable(self._group_count, {}).undecided()
         for number, codes in used.items():
             verdict.certain[number] = certain.take(codes).all()
             verdict.possible[number] = possible.take(codes).any()

@@ -27,7 +27,7 @@ FIELDS.append(PUSHED_FIELD)
 
 def mixed_lines(random, pushed_share):
     def pairs():
-        names = random.sample([*NAMES, "topic"], random.randrange(3))
+        names = random.sample([*NAMES, "topic", "hostname", "severity"], random.randrange(3))
         return {name: random.choice(["a", "fatal", "", "é" * 300]) for name in names}
 
     values, headers = odd_lines(random, 120)
@@ -136,7 +136,8 @@ def test_an_erasure_removes_labels_and_metadata_from_the_stream_summary():
 
     secret = PushedStream({"hunter2": "hunter2"}).headers(0, [("file", "hunter2")])
     disk = Disk()
-    source = seal(disk, Lines([b"host=hunter2", b"kept"], [secret, ()]))
+    source = seal(disk, Lines([b"host=hunter2", b"host=hunter2", b"kept"], [secret, (), ()]))
     assert summary(source).count(b"hunter2") == 4
-    erased = disk.rewrite(source, erased=ErasedOffsets.of_records({(0, Batches.epoch)}))
+    records = {(0, Batches.epoch), (1, Batches.epoch)}
+    erased = disk.rewrite(source, erased=ErasedOffsets.of_records(records))
     assert b"hunter2" not in summary(erased)

@@ -31,7 +31,14 @@ def produced(text, **headers):
         (produced(b"x", **{"1.é": b"v", "empty": b""}), {}, {"_1__": "v"}),
         (pushed(b"x", {"topic": "t", "a": ""}, id="7"), {"exported_topic": "t"}, {"id": "7"}),
         (pushed(b'{"service":"own"}', {"job": "j"}), {"job": "j", "service_name": "j"}, {}),
-        (pushed(b'{"service":"own"}', {"a": "b"}), {"a": "b", "service_name": "own"}, {}),
+        (pushed(b'{"service":"own"}', {"a": "b"}), {"a": "b"}, {}),
+        (pushed(b'{"host":"own"}', {}), {}, {}),
+        (pushed(b"Jan  2 03:04:05 web sshd[7]: closed", {}), {}, {}),
+        (pushed(b"x", {}, host="h", service="s"), {}, {"host": "h", "service": "s"}),
+        (pushed(b"host=own", {"host.name": "h"}), {"host": "h", "host_name": "h"}, {}),
+        (pushed(b"ERROR x", {"level": "info"}), {"level": "info", "detected_level": "info"}, {}),
+        (pushed(b"ERROR x", {"level": "7"}), {"level": "7", "detected_level": "error"}, {}),
+        (pushed(b"INFO x", {}, severity="WRN"), {"detected_level": "warn"}, {"severity": "WRN"}),
         (pushed(b'{"host":"own"}', {"host": "h"}), {"host": "h"}, {}),
         (pushed(b"x", {"level": "ERR"}), {"level": "ERR", "detected_level": "error"}, {}),
         (pushed(b"level=info", {}, detected_level="warn"), {"detected_level": "warn"}, {}),
@@ -43,6 +50,14 @@ def test_labels_and_metadata_come_from_fields_and_headers(line, labels, metadata
     assert streams.stream_labels(line) == labels
     assert {name: streams.stream_label(line, name) for name in labels} == labels
     assert streams.structured_metadata(line.headers, labels) == metadata
+
+
+def test_the_cache_of_labels_is_bounded_and_shares_no_level_between_lines():
+    for number in range(streams._CACHED_STREAMS_MAX + 1):
+        for level in ("info", "error"):
+            line = pushed(f"level={level}".encode(), {"pod": str(number)})
+            assert streams.stream_labels(line)["detected_level"] == level
+    assert 0 < len(streams._cached_labels) <= streams._CACHED_STREAMS_MAX
 
 
 @pytest.mark.parametrize("mark", [None, b"", b"2,0,5", b"1,0,1000000", b"1,0,-1", b"\xff"])
