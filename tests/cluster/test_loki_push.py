@@ -8,6 +8,7 @@ from millstream import Admin, NewTopic, search
 from millstream.testing import Cluster
 from millstream_server.logs.ingestion.text.upload import BODY_BYTES_MAX
 from tests.cluster.loki_pushes import PROTOBUF, as_json, as_protobuf, push
+from tests.cluster.loki_queries import get
 
 NOW_MS = int(time.time() * 1000)
 NOW = NOW_MS * 10**6
@@ -58,11 +59,24 @@ def test_a_tenant_that_names_no_single_topic_is_rejected(address, tenant):
 
 
 @pytest.mark.parametrize("valid", [0, 2])
-def test_a_push_fails_only_if_all_its_lines_are_rejected(address, valid):
-    body = as_json(({"valid": valid}, [(NOW, "x" * 3_000), (7, "old"), *[(NOW, "a")] * valid]))
+def test_a_push_with_rejected_lines_stores_the_others_and_reports_both(address, valid):
+    entries = [(7, "old"), *[(NOW, "a")] * valid]
+    body = as_json(({"long": "x" * 3_000}, [(NOW, "a")]), ({"valid": valid}, entries))
     status, text = push(address, body, {"X-Scope-OrgID": "strict"})
-    assert (status, "send nanoseconds" in text) == ((204, False) if valid else (400, True))
+    assert (status, "send nanoseconds" in text) == (400, True)
+    assert f"lines stored: {valid}, rejected: 2" in text
     assert len(hits(address, f"valid={valid}")) == valid
+
+
+@pytest.mark.parametrize(("tenant", "count"), [("strict", 1_000), ("default", 300_000)])
+def test_oversized_lines_and_metadata_are_stored_in_pieces_and_in_order(address, tenant, count):
+    text, headers = "€".join(map(str, range(count))), {"X-Scope-OrgID": tenant}
+    small = {"id": "7"}
+    entries = [(NOW, "<", small), (NOW, text, {"body": text} | small), (NOW, ">", small)]
+    assert push(address, as_json(({"app": "long"}, entries)), headers) == (204, "")
+    query = {"query": '{app="long"} | id="7"', "start": NOW, "end": NOW + 1, "direction": "forward"}
+    [(_, values)] = get(address, "query_range", headers=headers, **query).result("streams")
+    assert "".join(line for _, line in values) == f"<{text}body={text}>"
 
 
 def test_an_empty_push_succeeds(address):
@@ -77,3 +91,13 @@ def test_an_oversized_push_is_rejected_with_advice(address):
 
 def test_a_foreign_page_cannot_push(address):
     assert push(address, as_json(), {"Origin": "https://example.org"})[0] == 403
+
+
+def test_the_text_of_a_line_overrides_neither_its_stream_nor_its_pushed_level(address):
+    texts = ['{"host":"a","service":"b","level":"info"}', "oops", "ERROR host=c"]
+    body = as_json(({"Severity": "WRN", "node_name": "n1"}, [(NOW, text) for text in texts]))
+    assert push(address, body) == (204, "")
+    query = '{host="n1", service_name="unknown_service", detected_level="warn"}'
+    found = get(address, "query_range", query=query, start=NOW, end=NOW + 1, direction="forward")
+    [(_, values)] = found.result("streams")
+    assert [line for _, line in values] == texts

@@ -3,8 +3,8 @@
 Senders retry after 429 and 5xx, and drop the batch after any other status. Many of them do so
 without a message, so the node reports every failure too.
 
-A push succeeds even if some of its lines are rejected. winston-loki retries after every error, and
-would duplicate the other lines forever.
+If any line is rejected, the others are stored and the status is 400. winston-loki retries after
+every error and would duplicate those lines forever, so the decoders reject as little as possible.
 """
 
 import grpc
@@ -52,8 +52,10 @@ class PushTranslation:
     def end(self, status: Status) -> None:
         """See ``Translation``."""
         context, response = self._context, self._response
-        if response.rejected and not response.stored:
-            status = Status(grpc.StatusCode.INVALID_ARGUMENT, response.first_error, [])
+        if response.rejected:
+            counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
+            message = f"{counts}; the first reason: {response.first_error}"
+            status = Status(grpc.StatusCode.INVALID_ARGUMENT, message, [])
         elif status.code is grpc.StatusCode.OK:
             context.exchange.respond(204, context.fields)
             context.exchange.end(b"")

@@ -5,11 +5,13 @@ python-logging-loki sends by default. Other fields are ignored.
 """
 
 import json
+from itertools import islice
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from millstream_server.logs.ingestion.loki.push import (
+    OVERFLOW,
     Entry,
     Pairs,
     Push,
@@ -66,7 +68,7 @@ def _entries(push: Push, cursor: JsonCursor) -> list[Entry]:
         push.count_part()
         text = cursor.value()
         try:
-            entries.append(_entry(push, _parsed(text)))
+            entries.append(_entry(push, _parsed_entry(text)))
         except ValueError as problem:
             push.reject(1, problem)
     return entries
@@ -74,7 +76,7 @@ def _entries(push: Push, cursor: JsonCursor) -> list[Entry]:
 
 def _entry(push: Push, value: Any) -> Entry:
     match value:
-        case [str() | int() as time, str(line), *rest] if str(time).isdecimal() and len(rest) <= 1:
+        case [str() | int() as time, line, *rest] if str(time).isdecimal() and len(rest) <= 1:
             metadata = _pairs(push, rest[0]) if rest else ()
             return Entry(checked_time(int(time)), _encoded(line), metadata)
         case {"ts": str(time), "line": str(line)}:
@@ -105,8 +107,24 @@ def _pairs(push: Push, value: Any) -> Pairs:
     return push.pairs((_encoded(name), _encoded(one)) for name, one in value.items())
 
 
+def _parsed_entry(text: memoryview) -> Any:
+    """Parse a large entry in parts. Large metadata remains text, which needs far less memory."""
+    if len(text) <= PARSED_BYTES_MAX or text[:1] != b"[":
+        return _parsed(text)
+    cursor = JsonCursor(bytes(text))
+    parts = [cursor.value() for _ in islice(cursor.elements(), 4)]
+    return [
+        {OVERFLOW: str(part, "utf-8", "replace")} if _is_too_large(part) else _parsed(part)
+        for part in parts
+    ]
+
+
+def _is_too_large(text: memoryview) -> bool:
+    return len(text) > PARSED_BYTES_MAX and text[:1] != b'"'
+
+
 def _parsed(text: memoryview) -> Any:
-    if len(text) > PARSED_BYTES_MAX:
+    if _is_too_large(text):
         raise ValueError(f"an entry or its labels have more than {PARSED_BYTES_MAX} bytes")
     try:
         return _parse(str(text, "utf-8", "surrogateescape"))
@@ -122,7 +140,7 @@ def _encoded(value: Any) -> bytes:
     try:
         text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     except RecursionError:
-        raise ValueError("a label or a metadata value is nested too deeply") from None
+        raise ValueError("a line, a label or a metadata value is nested too deeply") from None
     try:
         return text.encode(errors="surrogateescape")
     except UnicodeEncodeError:  # JavaScript may truncate a string within a surrogate pair.

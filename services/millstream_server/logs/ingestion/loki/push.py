@@ -1,5 +1,6 @@
 """The decoded form of a push, and its limits. This module does no I/O."""
 
+import json
 import re
 from collections.abc import Iterable
 
@@ -9,17 +10,21 @@ from millstream_protocol.errors import Reason, ServiceError
 
 #: The limit of the streams, entries, labels and metadata pairs of a push, counted together.
 PARTS_MAX = 1_000_000
-#: The limit of a stream's labels, and of an entry's metadata pairs.
+#: The limit of a stream's labels, and of an entry's metadata pairs. Further pairs become one JSON
+#: object, which is the value of ``OVERFLOW``.
 PAIRS_MAX = 256
+OVERFLOW = "_overflow"
 # The memory that a decoded part needs in addition to its text.
 _PART_BYTES = 150
 # Every record repeats its labels, so a small push could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 256 * 1024 * 1024
-_LABELS_BYTES_MAX = 64 * 1024
+_LABELS_BYTES_MAX = 512 * 1024
 # A current time in a larger unit falls in early 1970, where retention would delete the line.
 _TIMES_NS = range(10**16, 2**63)
 _STRING = rb'"((?:[^"\\]++|\\.)*+)"'
 _LABEL = re.compile(rb'\s*+(?:([^\s"=,{}!~]++)|%s)\s*+=\s*+%s\s*+(?:,|\Z)' % (_STRING, _STRING))
+# winston-loki always starts with the level, and escapes nothing.
+_WINSTON_START, _WINSTON_NAME = b'{level="', re.compile(rb'",([^",]*)="')
 # The escapes of Go's string literals.
 _ESCAPE = re.compile(rb"\\(x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}|[0-3][0-7]{2}|.)")
 _ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
@@ -66,15 +71,15 @@ class Push(Struct):
             raise too_large(f"{PARTS_MAX:,} streams, entries, labels and metadata pairs")
 
     def pairs(self, pairs: Iterable[tuple[bytes, bytes]]) -> Pairs:
-        """Return labels or metadata. Raises ValueError if they are invalid."""
+        """Return labels or metadata."""
         result = []
         for name, value in pairs:
             self.count_part()
-            if not name:
-                raise ValueError("a label or a metadata pair has no name")
-            result.append((name.decode(errors="replace"), value.decode(errors="replace")))
-            if len(result) > PAIRS_MAX:
-                raise ValueError(f"a line has more than {PAIRS_MAX} labels or metadata pairs")
+            result.append((name.decode(errors="replace") or "_", value.decode(errors="replace")))
+        if len(result) > PAIRS_MAX:
+            # Unlike `dumps`, `iterencode` does not hold the GIL for the whole object.
+            parts = json.JSONEncoder(ensure_ascii=False).iterencode(dict(result[PAIRS_MAX:]))
+            result[PAIRS_MAX:] = [(OVERFLOW, "".join(parts))]
         return tuple(result)
 
     def add(self, labels: Pairs, entries: list[Entry]) -> None:
@@ -106,17 +111,22 @@ def checked_time(time_ns: int) -> int:
 
 
 def parse_labels(text: bytes) -> Iterable[tuple[bytes, bytes]]:
-    """Yield the pairs of a string such as ``{a="b", c="d"}``. Raises ValueError."""
+    """Return the pairs of a string such as ``{a="b", c="d"}``. Raises ValueError."""
     if len(text) > _LABELS_BYTES_MAX:
         raise ValueError(f"the labels of a stream have more than {_LABELS_BYTES_MAX} bytes")
     text = text.strip()
-    inner, at = text[1:-1].rstrip(), 0
+    inner, at, pairs = text[1:-1].rstrip(), 0, []
     while found := _LABEL.match(inner, at):
-        yield found[1] or _ESCAPE.sub(_unescaped, found[2]), _ESCAPE.sub(_unescaped, found[3])
+        name = found[1] or _ESCAPE.sub(_unescaped, found[2])
+        pairs.append((name, _ESCAPE.sub(_unescaped, found[3])))
         at = found.end()
-    if at < len(inner) or text[:1] + text[-1:] != b"{}":
-        shown = text[:200].decode(errors="replace")
-        raise ValueError(f'the labels {shown!r} do not have the form {{name="value", ...}}')
+    if at == len(inner) and text[:1] + text[-1:] == b"{}":
+        return pairs
+    if text.startswith(_WINSTON_START) and text.endswith(b'"}'):
+        parts = [b"level", *_WINSTON_NAME.split(text[len(_WINSTON_START) : -2])]
+        return zip(parts[::2], parts[1::2], strict=True)
+    shown = text[:200].decode(errors="replace")
+    raise ValueError(f'the labels {shown!r} do not have the form {{name="value", ...}}')
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:

@@ -6,6 +6,7 @@ from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsRespon
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.decoding import decode
+from millstream_server.logs.ingestion.loki.pieces import records_of
 from millstream_server.logs.ingestion.loki.push import Stream
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
@@ -34,8 +35,7 @@ async def store_push(
     with store.writer(caller, 3 * len(body) + push.memory_bytes) as writer:
         # The table of calls has charged only the compressed size.
         caller.account.charge(BYTES_IN, max(0, push.body_bytes - len(body)))
-        for stream in push.streams:
-            await _write(writer, topic, stream)
+        line_count = sum([await _write(writer, topic, stream) for stream in push.streams])
         try:
             await writer.finish()
         except ServiceError as error:
@@ -43,13 +43,14 @@ async def store_push(
                 raise
     topic_problem = writer.first_error.message if writer.first_error else ""
     return PushStreamsResponse(
-        stored=sum(len(stream.entries) for stream in push.streams) - writer.rejected,
+        stored=line_count - writer.rejected,
         rejected=push.rejected + writer.rejected,
         first_error=push.first_problem or topic_problem,
     )
 
 
-async def _write(writer: LineWriter, topic: str, stream: Stream) -> None:
+async def _write(writer: LineWriter, topic: str, stream: Stream) -> int:
+    """Add the lines of a stream, and return their number. Each piece counts as a line."""
     # The labels select the partition. They are not stored as a key, because the headers have them.
     target = await writer.target(Source.of(topic, repr(sorted(stream.labels)).encode(), {}))
     if isinstance(target, ServiceError):
@@ -57,12 +58,12 @@ async def _write(writer: LineWriter, topic: str, stream: Stream) -> None:
             raise target
         hint = f"create the topic with 'millstream topic create {topic}'"
         raise ServiceError(Reason.UNAVAILABLE, f"{target.message}; {hint}")
-    pushed = PushedStream(dict(stream.labels))
+    pushed, line_count = PushedStream(dict(stream.labels)), 0
     for entry in stream.entries:
-        timestamp_ms, nanos = divmod(entry.time_ns, NANOS_PER_MS)
-        source = Source.with_headers(topic, None, tuple(pushed.headers(nanos, entry.metadata)))
-        await writer.add(
-            Target(source, target.partition, target.settings), entry.line, timestamp_ms
-        )
-        if time_is_up():
-            await yield_time_slice()
+        timestamp_ms = entry.time_ns // NANOS_PER_MS
+        for source, line in records_of(entry, pushed, topic, target.settings.max_message_bytes):
+            await writer.add(Target(source, target.partition, target.settings), line, timestamp_ms)
+            line_count += 1
+            if time_is_up():
+                await yield_time_slice()
+    return line_count

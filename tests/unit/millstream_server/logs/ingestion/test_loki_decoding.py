@@ -60,6 +60,31 @@ def test_json_may_have_extra_fields_half_a_surrogate_pair_and_values_that_are_no
     assert push.streams == [Stream((("b", "2"),), [Entry(NOW, rb"\ud83d", (("a", "[1]"),))])]
 
 
+@pytest.mark.parametrize(("line", "stored"), [(None, b""), (7, b"7"), ({"a": 1}, b'{"a": 1}')])
+def test_a_line_that_is_not_a_string_is_stored_as_json(line, stored):
+    assert decoded(as_json, ({}, [(NOW, line)])).streams == [Stream((), [Entry(NOW, stored)])]
+
+
+@in_both_formats
+def test_pairs_without_a_name_or_beyond_the_limit_are_kept(encode):
+    pairs = {f"a{n}": "b" for n in range(PAIRS_MAX + 1)}
+    [stream] = decoded(encode, (pairs, [(NOW, "", pairs), (NOW, "", {"": "b"})])).streams
+    assert stream.labels[-2:] == (("a255", "b"), ("_overflow", '{"a256": "b"}'))
+    assert [entry.metadata for entry in stream.entries] == [stream.labels, (("_", "b"),)]
+
+
+def test_the_unescaped_labels_of_winston_are_accepted():
+    text = r'{level="info",a b="say "hi", twice",dir="C:\"}'
+    [stream] = decoded(as_protobuf, (text, [(NOW, "")])).streams
+    assert dict(stream.labels) == {"level": "info", "a b": 'say "hi", twice', "dir": "C:\\"}
+
+
+def test_a_json_entry_may_have_many_megabytes():
+    text = "x" * 5_000_000
+    [stream] = decoded(as_json, ({}, [(NOW, text, {"a": text})])).streams
+    assert stream.entries == [Entry(NOW, text.encode(), (("_overflow", f'{{"a": "{text}"}}'),))]
+
+
 def test_the_older_json_format_keeps_the_nanoseconds():
     entry = b'{"ts": "2026-01-02T04:04:05.123456789+01:00", "line": "a"}'
     push = of_json(rb'{"labels": "{a=\"b\"}", "entries": [%s]}' % entry)
@@ -72,8 +97,6 @@ def test_the_older_json_format_keeps_the_nanoseconds():
     [
         ({}, (NOW // 10**6, "a"), "send nanoseconds"),
         ({}, (2**63, "a"), "send nanoseconds"),
-        ({}, (NOW, "a", {"": "b"}), "has no name"),
-        ({f"a{n}": "b" for n in range(PAIRS_MAX + 1)}, (NOW, "a"), "more than 256 labels"),
         ('{a=~"b"}', (NOW, "a"), "do not have the form"),
         ('{a="b" c="d"}', (NOW, "a"), "do not have the form"),
     ],
