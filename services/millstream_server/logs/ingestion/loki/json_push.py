@@ -109,7 +109,7 @@ def _pairs(push: Push, value: Any) -> Pairs:
 
 def _parsed_entry(text: memoryview) -> Any:
     """Parse a large entry in parts. Large metadata remains text, which needs far less memory."""
-    if len(text) <= PARSED_BYTES_MAX or text[:1] != b"[":
+    if len(text) <= PARSED_BYTES_MAX or bytes(text[:1]) != b"[":
         return _parsed(text)
     cursor = JsonCursor(bytes(text))
     parts = [cursor.value() for _ in islice(cursor.elements(), 4)]
@@ -120,7 +120,7 @@ def _parsed_entry(text: memoryview) -> Any:
 
 
 def _is_too_large(text: memoryview) -> bool:
-    return len(text) > PARSED_BYTES_MAX and text[:1] != b'"'
+    return len(text) > PARSED_BYTES_MAX and bytes(text[:1]) != b'"'
 
 
 def _parsed(text: memoryview) -> Any:
