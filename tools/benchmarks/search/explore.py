@@ -33,6 +33,8 @@ _SELECTOR = '{service_name=~".+"}'
 _HISTOGRAM = (
     f"sum by (level, detected_level) (count_over_time({_SELECTOR} | drop __error__[{_STEP_MS}ms]))"
 )
+_HOUR_MS = 3_600_000
+_PANEL = 'sum by (path) (count_over_time({service_name="gateway"} | json | status>=500 [1m]))'
 _SOURCE = re.compile(r'"service":"(\w+)","host":"([\w-]+)"')
 _COMMON_LABELS = ("detected_level", "service_name", "topic")
 
@@ -56,11 +58,29 @@ def measure_explore(megabytes: int, repeat: int, report: Report) -> None:
             before_s = cpu_seconds_with_workers(node.pid)
             turns = [_times_ms(requests) for _ in range(repeat)]
             cpu_ms = 1000 * (cpu_seconds_with_workers(node.pid) - before_s) / repeat
+            panel_ms = [_panel_ms(node.address, lines) for _ in range(repeat)]
         for name, runs_ms in zip(requests, zip(*turns, strict=True), strict=True):
             report.add(f"Explore, {name}, ms", *runs_ms, column=column)
         report.add("Explore's first screen, ms", *map(sum, turns), column=column, at_most=_GOAL_MS)
         report.add("Explore's first screen with cold workers, ms", sum(first), column=column)
         report.add("Explore's first screen, server CPU, ms", cpu_ms, column=column)
+        report.add("Dashboard panel that parses an hour of JSON, ms", *panel_ms, column=column)
+
+
+def _panel_ms(address: str, lines: Lines) -> float:
+    """Measure the count of the gateway's failed requests in the last 60 whole minutes."""
+    end_ms = lines.end_ms - lines.end_ms % _STEP_MS
+    hour = range(end_ms - _HOUR_MS, end_ms)
+    start_ns, end_ns = (hour.start + _STEP_MS) * _NS_PER_MS, end_ms * _NS_PER_MS
+    query = urlencode({"query": _PANEL, "start": start_ns, "end": end_ns, "step": "1m"})
+
+    def failures() -> int:
+        found = json.loads(_call(address, f"query_range?{query}"))["data"]["result"]
+        return sum(int(count) for series in found for _, count in series["values"])
+
+    # Each failed request also has one error line of the shop.
+    expected = lines.facts.field_hits(hour.start) - lines.facts.field_hits(hour.stop)
+    return 1000 * seconds_of("dashboard panel", failures, expected)
 
 
 def _times_ms(requests: _Requests) -> list[float]:
