@@ -12,6 +12,7 @@ from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.logql.pipeline.label_filters import filter_for
 from millstream_server.logs.queries.logql.pipeline.pipeline import Pipeline
 from millstream_server.logs.queries.logql.pipeline.processed import ERROR, ERROR_DETAILS, Processed
+from millstream_server.logs.queries.logql.pipeline.stages import names_read
 from millstream_server.logs.queries.logql.samples.functions import reducer_for
 from millstream_server.logs.queries.logql.samples.series import Labels
 from millstream_server.logs.queries.logql.samples.states import Sampled, Sampling, States
@@ -19,6 +20,7 @@ from millstream_server.logs.queries.logql.samples.windows import Windows
 from millstream_server.logs.queries.logql.syntax.parser import parse
 from millstream_server.logs.queries.logql.syntax.tree import Grouping, RangeAggregation
 from millstream_server.logs.queries.logql.syntax.units import convert
+from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import FineBorders, Groups
 from millstream_server.storage.batches.kafka_records import Fields
 
@@ -122,6 +124,20 @@ class CountedSamples(Samples):
             for name in self._grouping.names
             if (text := self._topic if name == TOPIC else next(texts))
         )
+
+
+@lru_cache(maxsize=64)
+def narrowed(plan: str, sampling: bytes) -> Pipeline:
+    """Return a pipeline that computes only the labels which a range aggregation reads."""
+    query = compiled(plan)[0]
+    assert isinstance(query, Pipeline)
+    node, _, grouping = _decoded(sampling)
+    if grouping.without:
+        return query
+    reads = set(grouping.names)
+    if node.unwrap:
+        reads.update([node.unwrap.name], *map(names_read, node.unwrap.filters))
+    return Pipeline(query.query, reads)
 
 
 @lru_cache(maxsize=64)

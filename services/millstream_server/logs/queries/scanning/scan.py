@@ -97,6 +97,10 @@ class _Scan:
         self._offsets = range(request.start_offset, request.end_offset)
         self._is_late = is_late
         self._query, self._prefilter = compiled(request.query)
+        if request.samples:
+            from millstream_server.logs.queries.scanning.samples import narrowed
+
+            self._query = narrowed(request.query, request.samples)
         self._backwards = request.newest_first
         self._results = results or collector_for(request, self._query)
         self._counts = self._results if isinstance(self._results, GroupCollector) else None

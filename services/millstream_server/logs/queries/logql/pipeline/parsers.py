@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -12,13 +13,15 @@ from millstream_server.logs.line.fields import as_text, without_surrogates
 from millstream_server.logs.line.formats.json_object import Repeated, parse_object
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.streams import sanitized
-from millstream_server.logs.queries.logql.pipeline.processed import Processed
+from millstream_server.logs.queries.logql.pipeline.processed import Needed, Processed
 from millstream_server.logs.queries.logql.syntax.tree import Json, Logfmt
 
 _JSON_ERROR = "JSONParserErr"
 _PACKED_LINE = "_entry"
 # Each name repeats the keys around it, so the names can be far larger than their line.
 _NAMES_LENGTH_MAX = 1 << 20
+# A line of this length cannot reach that limit, and its keys are small enough to be cached.
+_SHORT_LENGTH_MAX = 2048
 # A key with an optional value, or else a malformed word.
 _LOGFMT_WORD = re.compile(
     rf'([^\0- ="]++)(?:=(?:("{QUOTED}")|([^\0- ="]*+)))?+(?![^\0- ])|[^\0- ]++', re.DOTALL
@@ -28,10 +31,13 @@ _decode_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _decode_string = json.JSONDecoder(strict=False).decode
 
 
-def extract_json(stage: Json, line: Processed) -> None:
+def extract_json(stage: Json, needed: Needed, line: Processed) -> None:
     """Run ``| json``."""
     if not stage.extractions:
-        _flatten(_members(line), line)
+        members = _members(line)
+        if needed is not None and len(line.text) <= _SHORT_LENGTH_MAX:
+            members = {key: members[key] for key in _keys_for(needed, tuple(members))}
+        _flatten(members, line)
         return
     try:
         document = msgspec.json.decode(line.text, type=msgspec.Raw)
@@ -48,7 +54,7 @@ def unpack(line: Processed) -> None:
     """Run ``| unpack``, which restores a line and the labels that its sender packed around it."""
     texts = {key: value for key, value in _members(line).items() if type(value) is str}
     if _PACKED_LINE in texts:
-        line.text = without_surrogates(texts.pop(_PACKED_LINE))
+        line.text, line.members = without_surrogates(texts.pop(_PACKED_LINE)), None
         _flatten(texts, line)
 
 
@@ -69,11 +75,20 @@ def extract_logfmt(stage: Logfmt, line: Processed) -> None:
 
 
 def _members(line: Processed) -> dict[str, Any]:
+    if line.members:
+        return line.members
     with suppress(RecursionError):
         if (members := parse_object(line.text)) is not None:
             return members
     line.fail(_JSON_ERROR, "the line is not a JSON object")
     return {}
+
+
+@lru_cache(maxsize=256)
+def _keys_for(labels: frozenset[str], keys: tuple[str, ...]) -> list[str]:
+    """Return the keys with which the name of any of these labels begins."""
+    names = " ".join(("", *labels))
+    return [key for key in keys if f" {sanitized(key)}" in names]
 
 
 def _flatten(members: dict[str, Any], line: Processed) -> None:

@@ -1,22 +1,30 @@
 """A stream selector and its stages, as a ``Term``."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from millstream_server.logs.columns.cells import Readings, Table, Verdict
 from millstream_server.logs.line import streams
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import Field, Fields, Line
+from millstream_server.logs.line.layers import BYTES_KEY
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.language.requirements import Required
 from millstream_server.logs.queries.language.terms import Condition
 from millstream_server.logs.queries.logql.errors import LogQLError
 from millstream_server.logs.queries.logql.pipeline.clues import clues_for
 from millstream_server.logs.queries.logql.pipeline.label_filters import acceptor_for, filter_for
-from millstream_server.logs.queries.logql.pipeline.processed import ERROR, Filter, Processed
+from millstream_server.logs.queries.logql.pipeline.processed import (
+    ERROR,
+    ERROR_DETAILS,
+    Filter,
+    Needed,
+    Processed,
+)
 from millstream_server.logs.queries.logql.pipeline.stages import (
     function_for,
     may_change,
     may_fail,
+    names_read,
     text_filter_for,
 )
 from millstream_server.logs.queries.logql.syntax import tree
@@ -34,9 +42,10 @@ def pipeline_for(text: str) -> "Pipeline":
 
 
 class Pipeline:
-    """Selects lines, and computes their labels."""
+    """Selects lines, and computes their labels. If the caller names the labels that it ``reads``,
+    all other labels may be missing or wrong."""
 
-    def __init__(self, query: tree.LogQuery) -> None:
+    def __init__(self, query: tree.LogQuery, reads: Iterable[str] | None = None) -> None:
         self.query = query
         self._matchers = [matcher for matcher in query.matchers if not _selects_all(matcher)]
         self._selector = [(matcher.name, acceptor_for(matcher)) for matcher in self._matchers]
@@ -54,8 +63,9 @@ class Pipeline:
         for stage in query.stages:
             if not _accepts_all(stage):
                 self._add(stage)
-        self._functions = list(map(function_for, self._stages))
-        self._has_later_filters = any(map(_is_filter, self._stages))
+        self._needed = None if reads is None else self._needed_for(reads)
+        self._functions = [function_for(stage, self._needed) for stage in self._stages]
+        self._matches_by_processing = reads is not None or any(map(_is_filter, self._stages))
         tests = list(self._tests_of_cells())
         self._cell_tests = [test for test in tests if test is not None]
         self._cells_suffice = all(tests) and not self._text_filters
@@ -72,7 +82,7 @@ class Pipeline:
         return self._last[1]
 
     def matches(self, line: Line) -> bool:
-        if self._has_later_filters:
+        if self._matches_by_processing:
             return self.process(line) is not None
         return self._passes_text_filters(_text_of(line)) and all(
             accepts(streams.stream_label(line, name)) for name, accepts in self._selector
@@ -112,6 +122,12 @@ class Pipeline:
         )
         self.may_fail = may_fail(stage) or (self.may_fail and not clears_errors)
 
+    def _needed_for(self, reads: Iterable[str]) -> Needed:
+        names = {*reads, ERROR, ERROR_DETAILS}
+        names.update(*map(names_read, (*self._matchers, *self._stages)))
+        # Such a label depends on the labels whose names it had to avoid.
+        return None if any(name.endswith(streams.EXTRACTED) for name in names) else frozenset(names)
+
     def _is_kept(self, name: str, stages: Sequence[tree.Stage]) -> bool:
         return not any(may_change(each, name, is_present=name in self._present) for each in stages)
 
@@ -126,7 +142,7 @@ class Pipeline:
             if isinstance(stage, tree.LineFilter):
                 yield None
             elif isinstance(stage, tree.LabelFilter):
-                name, *others = _names_in(stage)
+                name, *others = names_read(stage)
                 if others or name == streams.TOPIC or not self._is_kept(name, self._stages[:index]):
                     yield None
                 else:
@@ -134,15 +150,28 @@ class Pipeline:
                     yield field, partial(_passes, filter_for(stage), name)
 
     def _passes_text_filters(self, text: str) -> bool:
-        return all(accepts(text) for accepts in self._text_filters)
+        return not self._text_filters or all(accepts(text) for accepts in self._text_filters)
+
+    def _stream_labels(self, line: Line) -> streams.Labels:
+        if self._needed is None or streams.split_headers(line.headers)[0] is not None:
+            return streams.stream_labels(line)
+        labels = {streams.TOPIC: line.topic}
+        for name in streams.DERIVED_FROM:
+            if name in self._needed and (value := streams.derived_label(line, name)):
+                labels[name] = value
+        return labels
 
     def _run(self, line: Line) -> Processed | None:
         if not self._passes_text_filters(text := _text_of(line)):
             return None
-        labels = streams.stream_labels(line)
-        if not all(accepts(labels.get(name, "")) for name, accepts in self._selector):
-            return None
-        processed = Processed(text, labels, streams.structured_metadata(line.headers, labels))
+        labels = self._stream_labels(line)
+        for name, accepts in self._selector:
+            if not accepts(labels.get(name, "")):
+                return None
+        metadata = streams.structured_metadata(line.headers, labels) if line.headers else {}
+        processed = Processed(text, labels, metadata)
+        if text == line.text:
+            processed.members = _written_members(line)
         for function in self._functions:
             if function(processed) is False:
                 return None
@@ -151,6 +180,13 @@ class Pipeline:
 
 def _text_of(line: Line) -> str:
     return line.value.decode("utf-8", "replace")
+
+
+def _written_members(line: Line) -> Fields | None:
+    """Return the line's parsed JSON, unless the line's format may have changed the members."""
+    if line.json and not line.json.lifted_keys and BYTES_KEY not in line.json.fields:
+        return line.json.fields
+    return None
 
 
 def _accepts_all(stage: tree.Stage) -> bool:
@@ -167,12 +203,6 @@ def _selects_all(matcher: tree.Matcher) -> bool:
 
 def _is_filter(stage: tree.Stage) -> bool:
     return isinstance(stage, tree.LineFilter | tree.LabelFilter)
-
-
-def _names_in(condition: tree.LabelFilter) -> set[str]:
-    if isinstance(condition, tree.Junction):
-        return {name for part in condition.filters for name in _names_in(part)}
-    return {condition.name}
 
 
 def _passes(passes: Filter, name: str, cell: Readings) -> bool:

@@ -1,6 +1,7 @@
 """A line on its way through a pipeline."""
 
 from collections.abc import Callable
+from typing import Any
 
 from millstream_server.logs.line.streams import EXTRACTED
 
@@ -11,13 +12,15 @@ ERROR_DETAILS = "__error_details__"
 class Processed:
     """A line's text and labels. No name occurs in more than one kind of label."""
 
-    __slots__ = ("metadata", "parsed", "stream", "text")
+    __slots__ = ("members", "metadata", "parsed", "stream", "text")
 
     def __init__(self, text: str, stream: dict[str, str], metadata: dict[str, str]) -> None:
         self.text = text
         self.stream = stream
         self.metadata = metadata
         self.parsed: dict[str, str] = {}
+        #: The members of the text, if it has already been parsed as a JSON object.
+        self.members: dict[str, Any] | None = None
 
     def get(self, name: str) -> str:
         """Return the value of a label, which is empty if the label is missing."""
@@ -47,6 +50,8 @@ class Processed:
             self.parsed[ERROR], self.parsed[ERROR_DETAILS] = kind, details
 
 
+#: The only labels that must be correct, or None for all labels.
+Needed = frozenset[str] | None
 #: Returns False if the line is filtered out.
 Filter = Callable[[Processed], bool]
 #: Changes the labels or the text of a line.

@@ -16,19 +16,20 @@ from millstream_server.logs.queries.logql.pipeline.processed import (
     ERROR_DETAILS,
     Change,
     Filter,
+    Needed,
     Processed,
 )
 from millstream_server.logs.queries.logql.syntax import tree
 
 
-def function_for(stage: tree.Stage) -> Filter | Change:
+def function_for(stage: tree.Stage, needed: Needed) -> Filter | Change:
     """Return the function that runs a stage."""
     match stage:
         case tree.LineFilter():
             accepts = text_filter_for(stage)
             return lambda line: accepts(line.text)
         case tree.Json():
-            return partial(extract_json, stage)
+            return partial(extract_json, stage, needed)
         case tree.Logfmt():
             return partial(extract_logfmt, stage)
         case tree.Unpack():
@@ -51,6 +52,18 @@ def text_filter_for(stage: tree.LineFilter) -> Callable[[str], bool]:
         return lambda text: any(value in text for value in values) == is_positive
     patterns = list(map(Pattern, values))
     return lambda text: any(each.first_match(text) is not None for each in patterns) == is_positive
+
+
+def names_read(stage: tree.Stage) -> set[str]:
+    """Return the labels by which a stage filters lines, or that it renames."""
+    match stage:
+        case tree.Junction():
+            return {name for part in stage.filters for name in names_read(part)}
+        case tree.Matcher() | tree.Comparison():
+            return {stage.name}
+        case tree.LabelFormat():
+            return {old for _, old in stage.renames}
+    return set()
 
 
 def may_change(stage: tree.Stage, name: str, *, is_present: bool) -> bool:

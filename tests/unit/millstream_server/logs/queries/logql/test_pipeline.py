@@ -1,11 +1,14 @@
 """The stages of a pipeline, on single lines."""
 
+from random import Random
+
 import pytest
 
 from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.formats.table import JSON_FORMATS
 from millstream_server.logs.line.streams import PushedStream
-from millstream_server.logs.queries.logql.pipeline.pipeline import pipeline_for
+from millstream_server.logs.queries.logql.pipeline.pipeline import Pipeline, pipeline_for
 
 HEADERS = PushedStream({"app": "shop"}).headers(0, [("trace", "t1")])
 NOT_JSON = {"__error__": "JSONParserErr"}
@@ -81,3 +84,31 @@ def test_the_default_filters_of_grafana_need_no_line():
     assert pipeline.keeps("detected_level")
     assert not pipeline.keeps("level")
     assert not pipeline.may_fail
+
+
+def test_the_labels_that_a_caller_reads_do_not_depend_on_the_skipped_ones():
+    random = Random(1)
+    keys = ["a", "a.b", "b", "", "1", "host", "service", "level", "topic", "_entry", "__error__"]
+    values = ["1", '"x"', '""', "null", '{"b":2}', r'"{\"a\":3}"']
+    names = ["a", "a_b", "_b", "_1", "host", "host_extracted", "topic", "detected_level"]
+    stages = ["json", "unpack", "{}>1", '{}!="x"', "label_format b={}", 'drop {}="1"', "keep b,{}"]
+    for _ in range(500):
+        chosen = [random.choice(stages[:2]), *random.choices(stages, k=2)]
+        whole = pipeline_for(
+            '{topic="logs"}' + "".join("|" + each.format(random.choice(names)) for each in chosen)
+        )
+        reads = ["b", random.choice(names), "__error__"]
+        narrow = Pipeline(whole.query, reads[:2])
+        for headers in [(), HEADERS, [("host", b"h"), ("a", b"2")]] * 3:
+            members = [f'"{key}":{random.choice(values)}' for key in random.choices(keys, k=6)]
+            line = Line("logs", None, ("{" + ",".join(members) + "}").encode(), headers)
+            expected, found = whole.process(line), narrow.process(line)
+            assert narrow.matches(line) == (expected is not None)
+            assert not found or list(map(found.get, reads)) == list(map(expected.get, reads))
+
+
+def test_json_extracts_the_members_as_written_in_every_known_format():
+    samples = [sample.text for row in JSON_FORMATS for sample in row.samples]
+    for text in [*samples, '{"MESSAGE":[104,105],"__CURSOR":"c","__REALTIME_TIMESTAMP":"1"}']:
+        # With a final line break, the stage cannot reuse the line's parsed JSON.
+        assert processed("| json", text).parsed == processed("| json", text + "\n").parsed
