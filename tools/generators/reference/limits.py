@@ -78,7 +78,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
 | A request to `/v1/lines` | {_size(upload.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
 | A request to `/loki/api/v1/push` | {_size(upload.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
-| The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each |
+| The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |
 | Any other gRPC message, including a list of transactions | {_size(MESSAGE_BYTES_MAX)} |
 | Any other request in JSON | {_size(JSON_BYTES_MAX)} |
 | The headers of a request | {_size(HEADER_LIST_BYTES_MAX)} |
