@@ -18,8 +18,8 @@ from packaging.requirements import Requirement
 ROOT = Path(__file__).resolve().parents[2]
 _DEVELOPMENT_EXTRAS = {"test", "dev", "fuzz"}
 _SDK, _SERVER = "tests/unit/millstream", "tests/unit/millstream_server"
-# The tests of sealing build Kafka batches with this client.
-_BATCH_BUILDER = "aiokafka[lz4,snappy,zstd]"
+# The tests build Kafka batches and open WebSockets with these clients.
+_TEST_CLIENTS = ("aiokafka[lz4,snappy,zstd]", "websockets")
 _TESTS = (
     f"{_SDK}/record/test_compression.py",  # cramjam, backports-zstd
     f"{_SDK}/transport/test_header_fields.py",  # hpack
@@ -40,7 +40,7 @@ _TESTS = (
     f"{_SERVER}/runtime/test_http_client.py",  # httpx
     f"{_SERVER}/runtime/test_logs.py",  # structlog
     f"{_SERVER}/runtime/test_reflection.py",  # grpcio, grpcio-reflection
-    f"{_SERVER}/runtime/web",  # h11, protobuf's JSON format
+    f"{_SERVER}/runtime/web",  # h11, wsproto, protobuf's JSON format
     f"{_SERVER}/security/test_jwt_verification.py",  # pyjwt
     "tests/cluster/test_round_trip.py",  # uvloop, in a real process
 )
@@ -72,7 +72,7 @@ def main(tests: Sequence[str]) -> int:
         python = f"{folder}/bin/python"
         pip = [sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check"]
         install = [*pip, "install", "--quiet", "--no-compile", "--editable", ".[all,test]", *pins]
-        install.append(_BATCH_BUILDER)
+        install += _TEST_CLIENTS
         test = [python, "-m", "pytest", "-rfEs", *tests]
         return subprocess.call(install, cwd=ROOT) or subprocess.call(test, cwd=ROOT)
 
