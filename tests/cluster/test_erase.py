@@ -3,6 +3,7 @@
 import io
 import json
 import shutil
+import time
 from contextlib import suppress
 
 import pytest
@@ -13,6 +14,8 @@ from millstream_server.broker.erasing import matches
 from millstream_server.broker.erasing.confirming import Plans
 from millstream_server.cli.main import main
 from millstream_server.storage.log.segments import DELETED_SUFFIX
+from tests.cluster.loki_pushes import as_json, push
+from tests.cluster.uploads import post
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.stored_text import files_with
 from tests.tiered_topics import TieredTopic, archive_settings
@@ -312,3 +315,31 @@ def test_text_in_keys_headers_and_binary_values_is_erased(node, folder, run):
     )
     assert consumed(node, "logs.odd") == {0: b"kept"}
     assert files_with(SECRET, folder) == []
+
+
+@pytest.mark.parametrize("is_sealed", [False, True])
+@pytest.mark.parametrize("route", ["push", "lines"])
+def test_a_match_in_one_piece_erases_the_whole_split_line(run, route, is_sealed):
+    filler = "item," * 900
+    lines = [
+        f"user={user} {filler} card-of-{user}" for user in ["ann"] * 100 + ["bob"] + ["ann"] * 100
+    ]
+    with Cluster(config=SEAL_AT_ONCE if is_sealed else {}) as cluster:
+        address = cluster.bootstrap_servers
+        with Admin(client(cluster)) as admin:
+            admin.create_topics([NewTopic("logs", 1, configs={"max.message.bytes": "2000"})])
+        if route == "push":
+            push(address, as_json(({"app": "shop"}, [(time.time_ns(), line) for line in lines])))
+        else:
+            post(address, "service=shop", "\n".join(lines))
+        if is_sealed:
+            wait_until_sealed(address, "logs")
+        assert "erased 600 records" in run(cluster, "erase", "logs", "user=ann", "--yes")
+        assert b"".join(consumed(cluster, "logs").values()).decode() == lines[100]
+
+
+def test_a_sample_shows_a_match_in_a_header(node, run):
+    entry = time.time_ns(), "login", {"password": "open-sesame"}
+    push(node.bootstrap_servers, as_json(({}, [entry])), {"X-Scope-OrgID": "headers"})
+    output = run(node, "erase", "logs.headers", "sesame", "--dry-run")
+    assert "logs.headers-0 offset 0: login\n    headers: password=open-sesame\n" in output

@@ -75,8 +75,29 @@ def test_oversized_lines_and_metadata_are_stored_in_pieces_and_in_order(address,
     entries = [(NOW, "<", small), (NOW, text, {"body": text} | small), (NOW, ">", small)]
     assert push(address, as_json(({"app": "long"}, entries)), headers) == (204, "")
     query = {"query": '{app="long"} | id="7"', "start": NOW, "end": NOW + 1, "direction": "forward"}
+    query["query"] += " | drop split_line"
     [(_, values)] = get(address, "query_range", headers=headers, **query).result("streams")
     assert "".join(line for _, line in values) == f"<{text}body={text}>"
+
+
+@pytest.mark.parametrize(
+    ("app", "form", "metadata"),
+    [
+        ("text", "ERROR %s", {}),
+        ("first", '{"level": 50, "items": "%s"}', {}),
+        ("last", '{"items":"%s","severity":"ERROR"}', {}),
+        ("pushed", "INFO %s", {"level": "error"}),
+    ],
+)
+def test_pieces_have_their_lines_level_and_id_and_whole_values(address, app, form, metadata):
+    line, headers = form % ("green tea," * 1_000), {"X-Scope-OrgID": "strict"}
+    assert push(address, as_json(({"app": app}, [(NOW, line, metadata)])), headers)[0] == 204
+    query = f'{{app="{app}", detected_level="error"}}'
+    found = get(address, "query_range", query=query, start=NOW, end=NOW + 1, direction="forward")
+    [(labels, _)] = found.result("streams")
+    assert "".join(found.lines) == line
+    assert sum(piece.count("green tea") for piece in found.lines) == 1_000
+    assert len(hits(address, f"split_line={labels['split_line']}")) == len(found.lines) > 1
 
 
 def test_an_empty_push_succeeds(address):

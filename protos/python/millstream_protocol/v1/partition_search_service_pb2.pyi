@@ -512,6 +512,7 @@ class SearchSpanResponse(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     MATCHED_FIELD_NUMBER: _builtins.int
+    SPLIT_IDS_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     STREAMS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
@@ -588,6 +589,10 @@ class SearchSpanResponse(_message.Message):
     def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
         """The result for `SearchSpanRequest.for_erasure`."""
 
+    @_builtins.property
+    def split_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ids of the split lines that have a piece in `matched`."""
+
     def __init__(
         self,
         *,
@@ -611,12 +616,13 @@ class SearchSpanResponse(_message.Message):
         fields: Global___ScannedFields | None = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
         matched: _abc.Iterable[Global___MatchedRun] | None = ...,
+        split_ids: _abc.Iterable[_builtins.str] | None = ...,
         samples: _builtins.bytes = ...,
         streams: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_ids", b"split_ids", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

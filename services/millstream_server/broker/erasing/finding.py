@@ -64,6 +64,8 @@ class Found(NamedTuple):
     samples: list[SearchHit]
     #: The offsets of an entry whose scan is complete.
     covered: range = range(0)
+    #: The ids of the split lines that have a piece among the matches.
+    split_ids: tuple[str, ...] = ()
 
 
 class _Scans:
@@ -100,6 +102,7 @@ class _Scans:
             yield Found(
                 [ErasedRun(run.start_offset, run.end_offset, run.leader_epoch) for run in runs],
                 samples,
+                split_ids=tuple(response.split_ids),
             )
 
     def _check(self, response: pb.SearchSpanResponse) -> None:

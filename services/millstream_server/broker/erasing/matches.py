@@ -1,7 +1,8 @@
 """Collects all matches of an erasure's query in one partition."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 
+from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.erasing.finding import Found, MatchFinder, Wanted
@@ -9,6 +10,8 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.erasure.wire import encode_records
+from millstream_server.logs.line.fields import STREAM_HEADER
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.logs.queries.workers import Workers
 from millstream_server.storage.model.log_key import LogKey
 
@@ -16,6 +19,8 @@ from millstream_server.storage.model.log_key import LogKey
 RUNS_MAX = 500_000
 SAMPLES_MAX = 5
 _SAMPLE_LENGTH_MAX = 500
+_SAMPLE_HEADERS_MAX, _SAMPLE_HEADER_LENGTH_MAX = 30, 100
+_SPLIT_IDS_PER_QUERY = 150
 # A deleted topic may have had any offset and leader epoch.
 _OFFSET_MAX, _EPOCH_MAX = 2**63 - 1, 2**31 - 1
 
@@ -44,23 +49,22 @@ async def find_matches(
     )
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
+    split_ids: set[str] = set()
 
-    async def collect(pieces: AsyncIterator[Found]) -> list[range]:
+    async def collect(scans: AsyncIterator[Found]) -> list[range]:
         covered = []
-        async for found in pieces:
+        async for found in scans:
             if found.covered:
                 covered.append(found.covered)
             runs.extend(found.ranges)
             check_run_count(len(runs))
-            for hit in found.samples[: SAMPLES_MAX - len(response.samples)]:
-                text = hit.record.value_text or hit.record.value.decode(errors="replace")
-                sample = response.samples.add(topic=topic).record
-                sample.partition, sample.offset = key.partition, hit.record.offset
-                sample.timestamp_ms = hit.record.timestamp_ms
-                sample.value_text = text[:_SAMPLE_LENGTH_MAX]
+            split_ids.update(found.split_ids)
+            response.samples.extend(
+                map(_shortened, found.samples[: SAMPLES_MAX - len(response.samples)])
+            )
         return covered
 
-    start_offset, epoch = _OFFSET_MAX, _EPOCH_MAX
+    replica, start_offset, epoch = None, _OFFSET_MAX, _EPOCH_MAX
     if not request.is_deleted:
         # A deposed leader lacks the records that its successor has acknowledged with acks=1.
         newest = (await replicas.context.cluster.read_barrier()).partition(*key)
@@ -75,6 +79,12 @@ async def find_matches(
         if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:
             response.unscanned_lists.extend(await set_aside_lists(key))
     covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
+    for query in _queries_for_pieces(sorted(split_ids)):
+        pieces = wanted._replace(query=query, samples_max=0)
+        if replica is not None:
+            await collect(finder.in_log(replica, pieces))
+        end_offset = start_offset if replica is None else replica.log.start_offset
+        await collect(finder.in_backup(key, topic, pieces, end_offset))
     response.records.CopyFrom(
         await run_job(replicas.context.reads, lambda: encode_records({key: ErasedOffsets(runs)}))
     )
@@ -89,3 +99,26 @@ async def find_matches(
             last_epoch=epoch,
         )
     return response
+
+
+def _queries_for_pieces(split_ids: list[str]) -> Iterator[str]:
+    """Yield queries for all pieces of some lines, because an erasure removes whole lines."""
+    for start in range(0, len(split_ids), _SPLIT_IDS_PER_QUERY):
+        ids = split_ids[start : start + _SPLIT_IDS_PER_QUERY]
+        yield " OR ".join(f'headers.{SPLIT_HEADER}==="{each}"' for each in ids)
+
+
+def _shortened(hit: SearchHit) -> SearchHit:
+    """Return a sample with the beginnings of a record's value and headers."""
+    sample = SearchHit(topic=hit.topic)
+    whole, short = hit.record, sample.record
+    short.partition, short.offset = whole.partition, whole.offset
+    short.timestamp_ms = whole.timestamp_ms
+    short.value_text = whole.value.decode(errors="replace")[:_SAMPLE_LENGTH_MAX]
+    for header in whole.headers[:_SAMPLE_HEADERS_MAX]:
+        if header.name != STREAM_HEADER:
+            short.headers.add(
+                name=header.name[:_SAMPLE_HEADER_LENGTH_MAX],
+                value=header.value[:_SAMPLE_HEADER_LENGTH_MAX],
+            )
+    return sample

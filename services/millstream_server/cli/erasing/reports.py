@@ -43,6 +43,11 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
         record = hit.record
         place = f"{hit.topic}-{record.partition} offset {record.offset}"
         output.note(f"  {place}: {visible(record.value_text)}")
+        if record.headers:
+            pairs = (
+                f"{each.name}={each.value.decode(errors='replace')}" for each in record.headers
+            )
+            output.note(f"    headers: {visible(' '.join(pairs))}")
     for folder in plan.set_aside_folders:
         output.warn(
             f"a repair on broker {folder.node_id} has set aside {folder.path}, which cannot be "

@@ -1,21 +1,13 @@
 """Splits bytes into decoded lines, and knows the offset of each."""
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
+from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, new_split_id, split_point
 
 # The offset of a line's first byte, and its text without the line ending.
 NumberedLine = tuple[int, str]
 _DETECTION_BYTES = 64
 # Concatenated files have byte-order marks inside, and a truncated file may start with zeros.
 _PADDING = "\ufeff\0"
-_WORD_BYTES_MAX = 256
-
-
-def split_point(data: bytes, start: int, end: int) -> int:
-    """Return where to split UTF-8 text at or before ``end``, if possible between words."""
-    space = data.rfind(b" ", max(start + 1, end - _WORD_BYTES_MAX), end - 1)
-    if space >= 0:
-        return space + 1
-    return next((at for at in range(end, max(start, end - 4), -1) if data[at] & 0xC0 != 0x80), end)
 
 
 class LineSplitter:
@@ -27,6 +19,8 @@ class LineSplitter:
         self.encoding = encoding
         #: The number of times that a long line was split.
         self.splits = 0
+        #: The id of each piece's line, by the piece's offset. The caller removes the entries.
+        self.split_ids: dict[int, str] = {}
         self._bytes_max = bytes_max
         self._held = bytearray()
 
@@ -46,7 +40,10 @@ class LineSplitter:
             lines += self._take_lines("\r", self.encoding)
         while len(held) > self._bytes_max + 4:
             lines.append(self._take(self._piece_bytes(self.encoding), self.encoding))
-            self.splits += bool(lines[-1][1])
+            offset, text = lines[-1]
+            self.splits += bool(text)
+            if text or offset in self.split_ids:
+                self.split_ids[self.offset] = self.split_ids.setdefault(offset, new_split_id())
         return lines
 
     def finish(self) -> list[NumberedLine]:
@@ -70,7 +67,7 @@ class LineSplitter:
         return lines
 
     def _piece_bytes(self, encoding: str) -> int:
-        end = self._bytes_max
+        end = self._bytes_max - SPLIT_HEADER_BYTES
         if encoding == UTF_8:
             return split_point(bytes(self._held[: end + 1]), 0, end)
         end -= end % 4

@@ -20,8 +20,9 @@ from millstream_server.logs.entries.joining import (
     is_trace_line,
     surely_starts_entry,
 )
-from millstream_server.logs.entries.lines import LineSplitter, NumberedLine, split_point
+from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
 from millstream_server.logs.entries.timeline import Timeline
+from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, split_point
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192
@@ -41,7 +42,7 @@ class Entry(NamedTuple):
     # UTF-8, without the last line ending.
     value: bytes
     timestamp_ms: int
-    # The fields of a container's wrapper.
+    # The fields of a container's wrapper, and the id of a split line.
     headers: Headers
 
 
@@ -54,6 +55,7 @@ class _Draft:
     joiner: Joiner | None = None
     blank_lines = ""
     last_offset = 0
+    split_id = ""
     # The envelopes of the first and the last line, if ``lines`` holds their messages.
     envelope: Envelope | None = None
     last_envelope: Envelope | None = None
@@ -142,9 +144,11 @@ class EntryReader:
         portion = "\n".join(map(itemgetter(1), lines))
         self._timeline.preview(portion, now_ms)
         has_traces = bool(self._traces) or may_have_trace(portion)
-        read_time = self._timeline.read
+        read_time, split_ids = self._timeline.read, self._splitter.split_ids
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
+            if split_ids:
+                draft.split_id = split_ids.pop(offset, "")
             if wrapped := container_line(text):
                 self._add_wrapped(draft, wrapped)
             elif not (has_traces and self._add_enveloped(draft)):
@@ -193,6 +197,7 @@ class EntryReader:
         draft.lines[0], draft.size = text, len(text)
         if pieces := self._partial.get(draft.stream):
             pieces.lines.append(text)
+            pieces.split_id = pieces.split_id or draft.split_id
             if not is_partial:
                 self._end_partial(draft.stream)
         elif is_partial:
@@ -225,7 +230,7 @@ class EntryReader:
         if len(draft.lines) == 1 and are_unrelated(draft.lines[0], text):
             return False
         size = draft.size + len(draft.blank_lines) + 1 + line.size
-        if size > self._bytes_max:
+        if size > self._bytes_max or line.split_id:
             return False
         joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
@@ -267,17 +272,26 @@ class EntryReader:
             if draft.envelope:
                 draft.lines = [draft.envelope.extended(draft.lines[1:])]
             value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
-            limit = self._bytes_max
-            if draft.headers and len(value) > limit // 2:
-                limit = max(limit - headers_bytes(draft.headers), limit // 2)
-            start = 0
-            while len(value) - start > limit:
-                end = split_point(value, start, start + limit)
-                entries.append(Entry(value[start:end], time_ms, draft.headers))
-                self._splits += 1
-                start = end
-            entries.append(Entry(value[start:], time_ms, draft.headers))
+            if len(value) > self._bytes_max // 2 or draft.split_id:
+                entries += self._pieces(Entry(value, time_ms, draft.headers), draft.split_id)
+            else:
+                entries.append(Entry(value, time_ms, draft.headers))
         return entries
+
+    def _pieces(self, entry: Entry, split_id: str) -> list[Entry]:
+        """Split an entry if it is too large. With ``split_id``, it is already a piece of a line."""
+        value, time_ms, headers = entry
+        if not split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
+            return [entry]
+        headers = (*headers, (SPLIT_HEADER, (split_id or new_split_id()).encode()))
+        limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
+        pieces, start = [], 0
+        while len(value) - start > limit:
+            end = split_point(value, start, start + limit)
+            pieces.append(Entry(value[start:end], time_ms, headers))
+            start = end
+        self._splits += len(pieces)
+        return [*pieces, Entry(value[start:], time_ms, headers)]
 
 
 def _are_close(first: _Draft, second: _Draft) -> bool:

@@ -1,12 +1,26 @@
 """Fits a pushed entry into records of a topic's ``max.message.bytes``. This module does no I/O."""
 
+import re
 from collections.abc import Iterator
 
-from millstream_server.logs.entries.lines import split_point
 from millstream_server.logs.ingestion.loki.push import Entry, Pairs
 from millstream_server.logs.ingestion.writer import Source
+from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.streams import DETECTED_LEVEL, PushedStream
+from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, split_point
+from millstream_server.logs.line.streams import (
+    DETECTED_LEVEL,
+    UNKNOWN_LEVEL,
+    PushedStream,
+    stream_label,
+)
+
+# Parsing a whole long line would block the event loop, so only its two ends can give its level.
+_END_BYTES = 4096
+_LEVEL_MEMBER = re.compile(
+    rb'"(?:%s)"\s*:\s*(?:"\w+"|\d+)' % "|".join(map(re.escape, LEVEL.names)).encode()
+)
 
 
 def records_of(
@@ -24,11 +38,15 @@ def records_of(
         return Source.with_headers(topic, None, tuple(headers))
 
     source = source_with(entry.metadata)
-    fits = source.shared_bytes + len(entry.line) <= bytes_max
-    if fits or (free_bytes := bytes_max // 2 - source_with(()).shared_bytes) < 0:
+    if source.shared_bytes + len(entry.line) <= bytes_max:
         yield source, entry.line
         return
-    lines, kept = [entry.line], []
+    lines, kept = [entry.line], [(SPLIT_HEADER, new_split_id())]
+    if (level := _level_of(source, entry.line)) != UNKNOWN_LEVEL:
+        kept.append((DETECTED_LEVEL, level))
+    if (free_bytes := bytes_max // 2 - source_with(tuple(kept)).shared_bytes) < 0:
+        yield source, entry.line
+        return
     for pair in sorted(entry.metadata, key=lambda pair: sum(map(len, pair))):
         text = "=".join(pair).encode()
         # The level can take two headers.
@@ -45,3 +63,11 @@ def records_of(
             yield source, line[start:end]
             start = end
         yield source, line[start:]
+
+
+def _level_of(source: Source, line: bytes) -> str:
+    """Return a line's ``detected_level``, which the text of its pieces no longer states."""
+    text = line[:_END_BYTES]
+    if text.startswith(b"{") and (member := _LEVEL_MEMBER.search(text + line[-_END_BYTES:])):
+        text = b"{%s}" % member[0]
+    return stream_label(Line(source.topic, None, text, source.headers), DETECTED_LEVEL)

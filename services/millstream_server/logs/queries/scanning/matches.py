@@ -2,6 +2,7 @@
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.hits import Hits
 from millstream_server.storage.batches.kafka_records import Fields
@@ -17,6 +18,7 @@ class Matches:
         self._samples = Hits(request, query)
         self._samples.is_full = not request.hits_max
         self._runs: list[pb.MatchedRun] = []
+        self._split_ids: set[str] = set()
         self.needs_lines = self.is_full = False
 
     def add(
@@ -30,6 +32,7 @@ class Matches:
             runs.append(
                 pb.MatchedRun(start_offset=offset, end_offset=offset + 1, leader_epoch=epoch)
             )
+        self._split_ids.update(split_ids_in(fields[4]))
         self.is_full = len(runs) >= _RUNS_MAX
         if not self._samples.is_full:
             self._samples.add(sort_ms, time_ms, offset, epoch, fields, line)
@@ -39,3 +42,4 @@ class Matches:
         self._samples.write(samples := pb.SearchSpanResponse())
         response.hits.extend(samples.hits)
         response.matched.extend(self._runs)
+        response.split_ids.extend(sorted(self._split_ids))

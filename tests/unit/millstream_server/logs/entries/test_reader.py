@@ -251,3 +251,16 @@ def test_a_stack_trace_is_joined_in_the_envelope_of_its_first_line(wrap):
     mixed = texts("".join(f"{wrap(line, 1)}\n{other}\n" for line in lines))
     assert [text for text in mixed if text != other] == expected
     assert mixed.count(other) == len(lines)
+
+
+@pytest.mark.parametrize("chunk_bytes", [65_536, 1_500_000, 10_000_000])
+def test_only_the_pieces_of_one_line_share_an_id(chunk_bytes):
+    line, reader, entries = b"green tea," * 250_000, EntryReader(), []
+    data = b"\n".join([b"before", line, line, b"after"])
+    for start in range(0, len(data), chunk_bytes):
+        entries += reader.feed(data[start : start + chunk_bytes], 0)
+    texts = {}
+    for entry in entries + reader.finish(0):
+        texts[entry.headers] = texts.get(entry.headers, b"") + entry.value
+    assert texts.pop(()) == b"beforeafter"
+    assert [text == line for text in texts.values()] == [True, True]
