@@ -22,7 +22,7 @@ from millstream_server.logs.entries.joining import (
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
 from millstream_server.logs.entries.timeline import Timeline
-from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, split_point
+from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192
@@ -285,13 +285,9 @@ class EntryReader:
             return [entry]
         headers = (*headers, (SPLIT_HEADER, (split_id or new_split_id()).encode()))
         limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
-        pieces, start = [], 0
-        while len(value) - start > limit:
-            end = split_point(value, start, start + limit)
-            pieces.append(Entry(value[start:end], time_ms, headers))
-            start = end
-        self._splits += len(pieces)
-        return [*pieces, Entry(value[start:], time_ms, headers)]
+        pieces = [Entry(piece, time_ms, headers) for piece in pieces_of(value, limit)]
+        self._splits += len(pieces) - 1
+        return pieces
 
 
 def _are_close(first: _Draft, second: _Draft) -> bool:

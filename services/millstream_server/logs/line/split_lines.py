@@ -1,7 +1,7 @@
 """A line that is too large for one record is stored in pieces, which share an id. No I/O."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from secrets import token_hex
 
 SPLIT_HEADER = "split_line"
@@ -20,6 +20,16 @@ def split_point(data: bytes, start: int, end: int) -> int:
         if (found := data.rfind(separator, max(start + 1, end - _WORD_BYTES_MAX), end - 1)) >= 0:
             return found + 1
     return next((at for at in range(end, max(start, end - 4), -1) if data[at] & 0xC0 != 0x80), end)
+
+
+def pieces_of(line: bytes, bytes_max: int) -> Iterator[bytes]:
+    """Yield UTF-8 text in pieces of at most ``bytes_max``. An empty line has one piece."""
+    start = 0
+    while len(line) - start > bytes_max:
+        end = split_point(line, start, start + bytes_max)
+        yield line[start:end]
+        start = end
+    yield line[start:]
 
 
 def new_split_id() -> str:

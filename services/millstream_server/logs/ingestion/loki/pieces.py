@@ -8,7 +8,7 @@ from millstream_server.logs.ingestion.writer import Source
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
-from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, split_point
+from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, pieces_of
 from millstream_server.logs.line.streams import (
     DETECTED_LEVEL,
     UNKNOWN_LEVEL,
@@ -57,12 +57,8 @@ def records_of(
             lines.append(text)
     source = source_with(tuple(kept))
     for line in lines:
-        start = 0
-        while (end := start + bytes_max - source.shared_bytes) < len(line):
-            end = split_point(line, start, end)
-            yield source, line[start:end]
-            start = end
-        yield source, line[start:]
+        for piece in pieces_of(line, bytes_max - source.shared_bytes):
+            yield source, piece
 
 
 def _level_of(source: Source, line: bytes) -> str:
