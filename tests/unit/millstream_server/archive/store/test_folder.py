@@ -107,3 +107,17 @@ async def test_a_deletion_continues_after_a_key_that_fails(store, root):
         await store.put(key, b"x")
     assert list(await store.delete(["folder", "z"])) == ["folder"]
     assert not (root / "z").exists()
+
+
+@pytest.mark.parametrize("name", ["lost+found", ".snapshot", "System Volume Information"])
+async def test_listings_skip_the_file_systems_own_folders(store, root, name):
+    (root / name).mkdir()
+    (root / name / "recovered").touch()
+    await store.put("cluster/partition=0/a", b"x")
+    (root / name).chmod(0)
+    try:
+        assert await store.folders("") == ["cluster"]
+        keys = {listed.key async for listed in store.objects("")}
+        assert keys == {"marker", "cluster/partition=0/a"}
+    finally:
+        (root / name).chmod(0o700)
