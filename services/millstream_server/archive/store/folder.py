@@ -27,9 +27,9 @@ from millstream_server.runtime.system.production import SystemFile
 
 # Files are written here and then renamed, so that no reader sees an incomplete object.
 STAGING_FOLDER = ".uploading"
-# Millstream gives no top-level folder such a name. File systems and file servers do, and often
-# deny access to it: lost+found, .snapshot, #recycle, System Volume Information.
-_FOREIGN_NAME = re.compile(r"^\.|[^A-Za-z0-9._-]")
+# The top-level folders that hold no objects: the staging folder, and those of file systems and
+# file servers (.snapshot, #recycle, @eaDir), which often only an administrator may list.
+_SYSTEM_FOLDER = re.compile(r"[.#@$].*|lost\+found|System Volume Information")
 # A staged file that has not changed for this long was left by a process that crashed.
 _ABANDONED_AFTER_S = 24 * 3600
 _RENAME_ATTEMPTS = 10
@@ -240,10 +240,8 @@ def _scan(folder: str, root: int) -> tuple[list[str], list[str]]:
             path = f"{folder}/{entry.name}" if folder else entry.name
             if entry.is_file():
                 keys.append(path)
-            elif entry.is_dir(follow_symlinks=False):
-                is_foreign = not folder and _FOREIGN_NAME.search(entry.name)
-                if not is_foreign:
-                    folders.append(path)
+            elif entry.is_dir(follow_symlinks=False) and not _SYSTEM_FOLDER.fullmatch(path):
+                folders.append(path)
     return folders, keys
 
 
