@@ -112,7 +112,7 @@ class MemoryStore(ObjectStore):
         pass
 
     async def _write(self, key, source):
-        data = b"".join(iter(source.read, b""))
+        data = b"".join(iter(source.reader(), b""))
         await self._call("put", key, partial(self.bucket.put, data=data))
 
     async def _read(self, key):

@@ -64,6 +64,20 @@ def client_config(
     return config
 
 
+def with_renewed_keys(
+    config: Mapping[str, str], environment: Mapping[str, str]
+) -> Mapping[str, str]:
+    """Return an S3 configuration with the keys that AWS's shared files have now. It keeps its keys
+    if the files have none, as while an agent rewrites them. This blocks."""
+    try:
+        keys = _s3_keys(environment) or _s3_keys(_profile(environment))
+    except StoreError:
+        return config
+    if not keys or "access_key_id" not in config:
+        return config
+    return {name: value for name, value in config.items() if name not in _S3_KEYS} | keys
+
+
 def secrets_in(values: Mapping[str, str]) -> list[str]:
     """Return the values of the variables and options that no message may contain."""
     return [value for name, value in values.items() if value and _SECRET_NAME.fullmatch(name)]

@@ -7,10 +7,15 @@ only selected parts of it reach a message.
 import html
 import re
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 
 _DETAIL_LENGTH_MAX = 300
+_DEBUG_HEADING = "\n\nDebug source:"
+_STATUS = r"status code: (\d{3}[^:]*)"
+_CODE = r"(?:<Code>|\(code: )(\w+)"
+_MESSAGE = r"<Message>([^<]*)"
 _CODES = {
     Cause.MISSING_OBJECT: ("NoSuchKey", "BlobNotFound"),
     Cause.MISSING_BUCKET: ("NoSuchBucket", "ContainerNotFound", "InvalidBucketName"),
@@ -30,12 +35,27 @@ _CODES = {
     ),
     Cause.WRONG_CLOCK: ("RequestTimeTooSkewed",),
     Cause.FULL: ("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"),
+    Cause.BUSY: ("SlowDown", "ServerBusy", "InternalError", "RequestTimeout", "OperationAborted"),
+    Cause.COLD: ("InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"),
+    Cause.LOCKED: (
+        "ObjectLocked",
+        "ObjectLockedByBucketPolicy",
+        "RetentionPolicyNotMet",
+        "ObjectUnderActiveHold",
+        "BlobImmutableDueToPolicy",
+        "BlobImmutableDueToLegalHold",
+        "FileImmutable",
+    ),
 }
+# Amazon S3 and MinIO report a lock with a general code.
+_LOCK_MESSAGE = re.compile(r"(?i)protected by object lock|WORM protected")
 _STATUSES = {
     "301": Cause.WRONG_REGION,
     "401": Cause.CREDENTIALS,
     "403": Cause.DENIED,
     "416": Cause.CORRUPT,
+    "429": Cause.BUSY,
+    "503": Cause.BUSY,
     "507": Cause.FULL,
 }
 _SUMMARIES = {
@@ -45,6 +65,9 @@ _SUMMARIES = {
     Cause.WRONG_REGION: "the bucket is in another region",
     Cause.WRONG_CLOCK: "this machine's clock differs from the server's",
     Cause.FULL: "the bucket is full",
+    Cause.BUSY: "the server is busy",
+    Cause.COLD: "the object is in a cold storage class",
+    Cause.LOCKED: "the object is locked",
     Cause.CORRUPT: "the object is shorter than expected",
     Cause.FAILED: "the server failed the request",
 }
@@ -53,11 +76,26 @@ _CREDENTIAL_REQUEST = re.compile(
 )
 
 
+class Response(NamedTuple):
+    """A server's rejection. The status is 0 without a response, and for one key of a deletion."""
+
+    status: int
+    code: str = ""
+    message: str = ""
+
+
+def response_in(text: str) -> Response:
+    """Return the response in the text of an obstore error. Its message may contain secrets."""
+    summary = text.partition(_DEBUG_HEADING)[0]
+    status = _find(_STATUS, summary)
+    return Response(int(status[:3] or 0), _find(_CODE, summary), _find(_MESSAGE, summary))
+
+
 def diagnose(text: str, secrets: Sequence[str]) -> StoreError:
     """Convert the text of an obstore error."""
-    summary, _, debug = text.partition("\n\nDebug source:")
-    status = _find(r"status code: (\d{3}[^:]*)", summary)
-    code = _find(r"(?:<Code>|\(code: )(\w+)", summary)
+    summary, _, debug = text.partition(_DEBUG_HEADING)
+    status = _find(_STATUS, summary)
+    code = _find(_CODE, summary)
     if _CREDENTIAL_REQUEST.search(summary):
         return StoreError(
             Cause.CREDENTIALS,
@@ -81,11 +119,13 @@ def redacted(text: str, secrets: Sequence[str]) -> str:
 
 
 def _diagnose_response(summary: str, status: str, code: str, secrets: Sequence[str]) -> StoreError:
-    message = html.unescape(_find(r"<Message>([^<]*)", summary))
+    message = html.unescape(_find(_MESSAGE, summary))
     cause = next(
         (cause for cause, codes in _CODES.items() if code in codes),
         _STATUSES.get(status[:3], Cause.FAILED),
     )
+    if _LOCK_MESSAGE.search(summary):
+        cause = Cause.LOCKED
     if code == "AuthorizationHeaderMalformed":
         cause = Cause.WRONG_REGION if "region" in summary else Cause.CREDENTIALS
     # The response to HEAD has no code. Any other 404 without one may come from a load balancer.

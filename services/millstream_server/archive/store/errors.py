@@ -19,6 +19,12 @@ class Cause(Enum):
     UNREACHABLE = "check the endpoint, the network and the storage service"
     UNTRUSTED = "check the endpoint's certificate, or set SSL_CERT_FILE to the file of its CA"
     TIMEOUT = "check the network and the load of the storage service"
+    BUSY = "try again later, and check the request limits and the load of the storage service"
+    COLD = (
+        "move the objects back to a storage class that needs no restore before reading, and "
+        "correct the lifecycle rule that moved them"
+    )
+    LOCKED = "wait until the bucket's retention period for the object is over, or shorten it"
     READ_ONLY = "mount the folder with write access"
     FULL = "free up space there, or raise the quota"
     CORRUPT = "restore the object from a backup or from an earlier version"

@@ -176,9 +176,9 @@ def _sync_folder(folder: str, root: int) -> None:
                 raise
 
 
-def _next_chunk(source: Source) -> bytes:
+def _next_chunk(read: Callable[[], bytes]) -> bytes:
     try:
-        return source.read()
+        return read()
     except OSError as error:
         raise _SourceReadError(error) from None
 
@@ -191,7 +191,8 @@ def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None
             if removes_abandoned:
                 _remove_abandoned(os.fstat(descriptor).st_mtime, root)
             file, position = SystemFile(descriptor), 0
-            while chunk := _next_chunk(source):
+            read = source.reader()
+            while chunk := _next_chunk(read):
                 file.write(position, [chunk])
                 position += len(chunk)
             sync_all(descriptor)

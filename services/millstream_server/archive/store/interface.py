@@ -3,14 +3,23 @@
 import asyncio
 import contextlib
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 
 from msgspec import Struct
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.source import FilePart, Source, Stored
+from millstream_server.runtime.system.interfaces import T
 
 TIMEOUT_MS = 20_000
+# How long a request waits for a busy server. A broker soon reports the cause, and retries its work
+# by itself. A command has no later attempt.
+PATIENCE_MS = 10_000
+COMMAND_PATIENCE_MS = 600_000
+_PAUSE_S_MIN = 0.25
+_PAUSE_S_MAX = 8.0
+_COLD_KEYS_MAX = 16
 # A transfer's deadline grows with its size, so that a connection of this speed meets it.
 SLOWEST_BYTES_PER_S = 128 * 1024
 _DELETE_KEYS_MAX = 250
@@ -43,13 +52,16 @@ class ObjectStore(ABC):
     durable on return.
     """
 
-    def __init__(self, url: str, timeout_ms: int) -> None:
+    def __init__(self, url: str, timeout_ms: int, patience_ms: int = PATIENCE_MS) -> None:
         self.url = url
         self.counters = StoreCounters()
         # The key of an object that is known to exist. An unmounted share looks like an empty
         # folder, so a folder without this object fails all requests for other keys.
         self.marker_key = ""
+        # Some keys whose latest read found the object in a cold storage class.
+        self.cold_keys: set[str] = set()
         self._timeout_s = timeout_ms / 1000
+        self._patience_s = patience_ms / 1000
 
     async def put(self, key: str, data: bytes) -> None:
         """Write a small object."""
@@ -71,8 +83,7 @@ class ObjectStore(ABC):
 
     async def get(self, key: str) -> bytes:
         """Read a small object."""
-        async with self._request("get", key):
-            data = await self._read(key)
+        data = await self._perform("get", key, partial(self._read, key))
         self.counters.downloaded_bytes += len(data)
         return data
 
@@ -80,41 +91,54 @@ class ObjectStore(ABC):
         """Read exactly ``length`` bytes. An object that ends earlier is corrupt."""
         if not length:
             return memoryview(b"")
-        async with self._request("get", key, length):
+
+        async def read() -> memoryview:
             data = await self._read_range(key, position, length)
             if len(data) != length:
                 raise StoreError(Cause.CORRUPT, "the object is shorter than expected")
+            return data
+
+        data = await self._perform("get", key, read, length)
         self.counters.downloaded_bytes += length
         return data
 
     async def size(self, key: str) -> int:
         """Return the size of an object."""
-        async with self._request("head", key):
-            return await self._size(key)
+        return await self._perform("head", key, partial(self._size, key))
 
     async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[Listed]:
         """Yield the objects in a folder and its subfolders whose keys are greater than
         ``start_after``, in any order. The empty string is the top folder."""
         folder = folder.removesuffix("/")
         pages = self._pages(folder, start_after)
+        last_key = start_after
+
+        async def next_page() -> list[Listed] | None:
+            nonlocal pages
+            try:
+                return await anext(pages, None)
+            except StoreError:
+                # Only buckets are ever busy, and they list their keys in order.
+                pages = self._pages(folder, last_key)
+                raise
+
         page_count = 0
         while True:
-            async with self._request("list", folder, is_counted=not page_count):
-                page = await anext(pages, None)
+            page = await self._perform("list", folder, next_page, is_counted=not page_count)
             if page is None:
                 return
             if page_count:
                 self.counters.requests["list"] += 1
             page_count += 1
             for listed in page:
+                last_key = listed.key
                 yield listed
 
     async def folders(self, folder: str) -> list[str]:
         """Return the sorted names of a folder's direct subfolders. Some servers, such as SeaweedFS,
         also list empty ones."""
         folder = folder.removesuffix("/")
-        async with self._request("list", folder):
-            return sorted(await self._folders(folder))
+        return sorted(await self._perform("list", folder, partial(self._folders, folder)))
 
     async def delete(self, keys: Sequence[str]) -> dict[str, StoreError]:
         """Delete objects, and return an error for each one that may remain, instead of raising it.
@@ -122,9 +146,9 @@ class ObjectStore(ABC):
         failed = {key: self._explain("delete", key, _bad_key()) for key in keys if not _is_key(key)}
         keys = [key for key in keys if key not in failed]
         for start in range(0, len(keys), _DELETE_KEYS_MAX):
+            batch = keys[start : start + _DELETE_KEYS_MAX]
             try:
-                async with self._request("delete", keys[start]):
-                    errors = await self._delete(keys[start : start + _DELETE_KEYS_MAX])
+                errors = await self._perform("delete", batch[0], partial(self._delete, batch))
             except StoreError as error:
                 return failed | dict.fromkeys(keys[start:], error)
             self.counters.failures["delete"] += bool(errors)
@@ -137,9 +161,43 @@ class ObjectStore(ABC):
 
     async def _send(self, key: str, source: Source) -> None:
         with contextlib.closing(source):
-            async with self._request("put", key, source.size):
-                await self._write(key, source)
+            await self._perform("put", key, partial(self._write, key, source), source.size)
         self.counters.uploaded_bytes += source.size
+
+    async def _perform(
+        self,
+        operation: str,
+        key: str,
+        attempt: Callable[[], Awaitable[T]],
+        size: int = 0,
+        *,
+        is_counted: bool = True,
+    ) -> T:
+        """Make a request, and retry it while the server is busy. Each attempt has a deadline."""
+        loop = asyncio.get_running_loop()
+        last_attempt_s = loop.time() + self._patience_s
+        pause_s = _PAUSE_S_MIN
+        while True:
+            try:
+                async with self._request(operation, key, size, is_counted=is_counted):
+                    result = await attempt()
+            except StoreError as error:
+                self._note_storage_class(operation, key, error.cause)
+                if error.cause is not Cause.BUSY or loop.time() + pause_s > last_attempt_s:
+                    raise
+            else:
+                self._note_storage_class(operation, key, None)
+                return result
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    def _note_storage_class(self, operation: str, key: str, cause: Cause | None) -> None:
+        if operation != "get":
+            return
+        if cause in (None, Cause.MISSING_OBJECT):
+            self.cold_keys.discard(key)
+        elif cause is Cause.COLD and len(self.cold_keys) < _COLD_KEYS_MAX:
+            self.cold_keys.add(key)
 
     @contextlib.asynccontextmanager
     async def _request(

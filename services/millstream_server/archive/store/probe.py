@@ -17,7 +17,9 @@ async def probe(store: ObjectStore, key: str) -> None:
     except StoreError:
         await store.delete([key])
         raise
-    if errors := await store.delete([key]):
+    errors = await store.delete([key])
+    # A bucket that locks new objects allows their deletion later.
+    if errors and errors[key].cause is not Cause.LOCKED:
         raise errors[key]
     if not is_readable or key not in keys:
         raise StoreError(

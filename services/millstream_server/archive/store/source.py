@@ -1,6 +1,7 @@
 """Reads and verifies the content of an upload."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
+from functools import partial
 
 import google_crc32c
 from msgspec import Struct
@@ -32,14 +33,20 @@ class Source:
     def __init__(self, parts: Sequence[bytes | FilePart]) -> None:
         self.size = sum(part.size if isinstance(part, FilePart) else len(part) for part in parts)
         self.stored: list[Stored] = []
-        self._chunks = self._read_parts(parts)
+        self._parts = parts
         self._is_closed = False
 
-    def read(self) -> bytes:
-        """Return the next chunk, or no bytes once all parts are verified. This blocks on the disk.
-        Raises CorruptSourceError or OSError, and StoreError after ``close``."""
+    def reader(self) -> Callable[[], bytes]:
+        """Return a function that reads from the start, so that each attempt has its own.
+
+        The function returns the next chunk, or no bytes once all parts are verified. It blocks on
+        the disk, and raises CorruptSourceError or OSError, and StoreError after ``close``.
+        """
+        return partial(self._next_of, self._read_parts())
+
+    def _next_of(self, chunks: Iterator[bytes]) -> bytes:
         self._check_open()
-        chunk = next(self._chunks, b"")
+        chunk = next(chunks, b"")
         # The caller may have closed the file meanwhile, and its descriptor may have been reused.
         self._check_open()
         return chunk
@@ -52,16 +59,19 @@ class Source:
         if self._is_closed:
             raise StoreError(Cause.FAILED, "the upload was cancelled")
 
-    def _read_parts(self, parts: Sequence[bytes | FilePart]) -> Iterator[bytes]:
-        for part in parts:
+    def _read_parts(self) -> Iterator[bytes]:
+        stored: list[Stored] = []
+        for part in self._parts:
             if isinstance(part, FilePart):
-                yield from self._read_file(part)
+                crc32c = yield from self._read_file(part)
+                stored.append(Stored(part.size, crc32c))
             else:
-                self.stored.append(Stored(len(part), google_crc32c.value(part)))
+                stored.append(Stored(len(part), google_crc32c.value(part)))
                 if part:
                     yield part
+        self.stored = stored
 
-    def _read_file(self, part: FilePart) -> Iterator[bytes]:
+    def _read_file(self, part: FilePart) -> Generator[bytes, None, int]:
         position = crc32c = 0
         while position < part.size:
             chunk = part.file.read(position, min(_CHUNK_BYTES, part.size - position))
@@ -72,4 +82,4 @@ class Source:
             yield chunk
         if part.crc32c not in (None, crc32c):
             raise CorruptSourceError("the file does not match its checksum")
-        self.stored.append(Stored(part.size, crc32c))
+        return crc32c

@@ -16,7 +16,7 @@ from millstream._client.config import ClientConfig
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.point import Point
@@ -222,7 +222,7 @@ def _size_bytes(point: Point) -> int:
 @asynccontextmanager
 async def _opened(url: str) -> AsyncIterator[ObjectStore]:
     try:
-        store = open_store(url)
+        store = open_store(url, patience_ms=COMMAND_PATIENCE_MS)
         try:
             yield store
         finally:

@@ -9,6 +9,7 @@ from pathlib import Path
 from millstream_metadata.topics.tiering import is_tiered
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import NoSingleBackupError, find_backup
@@ -62,7 +63,7 @@ async def _inspect(
     url: str, choice: str, warn: Callable[[str], object]
 ) -> tuple[Restore, list[str]]:
     """Return the newest point, and a line for each manifest that cannot be read."""
-    store = open_store(url)
+    store = open_store(url, patience_ms=COMMAND_PATIENCE_MS)
     try:
         root, point = await find_backup(store, choice, warn)
         loader, partitions, problems = BackupLoader(store), point.partitions(root), []

@@ -10,7 +10,7 @@ from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.system.interfaces import T
 
-_DOWN = (Cause.UNREACHABLE, Cause.TIMEOUT)
+_DOWN = (Cause.UNREACHABLE, Cause.TIMEOUT, Cause.BUSY)
 # After one reader has waited in vain, the next ones wait only for this share of the time. A request
 # for many partitions then fails about as quickly as a request for one.
 _STALLED_SHARE = 0.05

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 import trustme
 
-from millstream_server.archive.store.bucket import SINGLE_REQUEST_BYTES_MAX
+from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
 from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.archive.store.interface import FilePart
 from millstream_server.archive.store.probe import probe

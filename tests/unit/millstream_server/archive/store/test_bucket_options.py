@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.archive.store.bucket_options import client_config
+from millstream_server.archive.store.bucket_options import client_config, with_renewed_keys
 from millstream_server.archive.store.errors import StoreError
 
 KEYS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "Hunter2\n"}
@@ -49,3 +49,10 @@ def test_a_mistake_in_the_environment_is_named_without_secrets(environment, mess
     with pytest.raises(StoreError, match=message) as caught:
         client_config("s3", "", "", environment)
     assert "Hunter2" not in str(caught.value)
+
+
+def test_an_emptied_credentials_file_keeps_the_previous_keys(tmp_path):
+    (tmp_path / "credentials").touch()
+    config = client_config("s3", "", "", KEYS)
+    environment = {"AWS_SHARED_CREDENTIALS_FILE": str(tmp_path / "credentials")}
+    assert with_renewed_keys(config, environment) == config

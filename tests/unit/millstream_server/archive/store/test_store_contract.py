@@ -8,7 +8,7 @@ from random import Random
 import google_crc32c
 import pytest
 
-from millstream_server.archive.store.bucket import SINGLE_REQUEST_BYTES_MAX
+from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
 from millstream_server.archive.store.errors import (
     Cause,
     CorruptSourceError,
