@@ -95,6 +95,8 @@ class NodeState(Struct, frozen=True):
     kafka_port: int = 0
     # All listeners except the first, which the fields above describe.
     listeners: tuple[NamedListener, ...] = ()
+    # The names and glob patterns of the node's log topics.
+    log_topics: tuple[str, ...] = ()
 
     def listener(self, name: str) -> NamedListener:
         """The addresses of the listener with this name, or of the first listener for the empty

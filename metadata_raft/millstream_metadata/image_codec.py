@@ -304,6 +304,7 @@ def _node_record(node: NodeState) -> pb.NodeRecord:
         session_timeout_ms=node.session_timeout_ms,
         decommissioning=node.decommissioning,
         listeners=listener_records(node.listeners),
+        log_topics=node.log_topics,
     )
 
 
@@ -329,6 +330,7 @@ def _node_of(record: pb.NodeRecord) -> NodeState:
         session_timeout_ms=record.session_timeout_ms,
         decommissioning=record.decommissioning,
         listeners=listeners_of(record.listeners),
+        log_topics=tuple(record.log_topics),
     )
 
 

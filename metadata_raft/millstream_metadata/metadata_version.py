@@ -19,6 +19,7 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 8 (release 0.4.0) adds the archive: its id, the pointers to the partitions' manifests, and
   the tombstones of deleted topics.
 - Version 9 (release 0.4.0) adds backups, restores and erasures, with the topic ``__erasures``.
+- Version 10 (release 0.5.0) adds ACLs for ``@logs``, and the log topics of each node.
 """
 
 from collections.abc import Mapping
@@ -47,8 +48,10 @@ ALERTS_VERSION = 7
 ARCHIVE_VERSION = 8
 #: The version from which a cluster can be backed up and restored, and records can be erased.
 BACKUP_VERSION = 9
+#: The version from which ACLs can name ``@logs``, which older releases take for a topic's name.
+LOG_TOPICS_VERSION = 10
 #: The highest version that this software supports.
-LATEST_VERSION = 9
+LATEST_VERSION = 10
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -85,6 +88,7 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "forget_deleted_topics": ARCHIVE_VERSION,
     "change_backups": BACKUP_VERSION,
     "attach_sources": BACKUP_VERSION,
+    "set_node_log_topics": LOG_TOPICS_VERSION,
 }
 
 

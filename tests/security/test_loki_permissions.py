@@ -86,7 +86,7 @@ def replies_of_all_routes(ask, selector, headers):
         yield ask(route, query=selector)
     for route in ("query", "query_range"):
         yield ask(route, query=f"sum(rate({selector}[1h])) or vector(0)")
-    yield ask("series", match=[ALL, selector])
+    yield ask("series", match=['{topic=~"logs.op.*"}', selector])
 
 
 @pytest.mark.parametrize("name", ["secret", "missing"])
@@ -98,10 +98,24 @@ def test_naming_a_forbidden_topic_or_tenant_is_denied(token, ask, name):
             assert (reply.status, reply.text) == (403, denial)
 
 
-@pytest.mark.parametrize("selector", [ALL, '{topic="logs.open"}', '{topic=~"logs.sec.*"}'])
-def test_patterns_and_readable_topics_give_no_warning(token, ask, selector):
+@pytest.mark.parametrize("selector", ['{topic="logs.open"}', '{topic=~"logs.sec.*"}'])
+def test_narrow_patterns_and_readable_topics_give_no_warning(token, ask, selector):
     for reply in replies_of_all_routes(ask, selector, bearer(token)):
         assert "warnings" not in reply.json
+
+
+def test_a_reader_of_all_logs_gets_no_warning(secured, ask):
+    grafana = bearer(secured.token("grafana", ("READ", "topic:@logs")))
+    for reply in replies_of_all_routes(ask, ALL, grafana):
+        assert "warnings" not in reply.json
+
+
+@pytest.mark.parametrize("selector", [ALL, '{topic=~".+"}', '{topic=~"logs.*"}'])
+def test_a_query_over_all_logs_warns_of_hidden_topics_without_naming_them(token, ask, selector):
+    for reply in replies_of_all_routes(ask, selector, bearer(token)):
+        [warning] = reply.json["warnings"]
+        assert warning.startswith("Some log topics are left out, because User:reader ")
+        assert "secret" not in reply.text
 
 
 def test_a_caller_without_a_readable_log_topic_gets_a_warning(secured, ask):

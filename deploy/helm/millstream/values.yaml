@@ -145,7 +145,7 @@ provisioning:
   # Each has a name and a passwordSecret, which is the name of a Secret with the key `password`.
   users: []
   # Each has a user, a list of operations, and at least one of topics, groups, transactionalIds and `cluster: true`.
-  # A final * makes a name a prefix. Optional: `permission: deny`, and host.
+  # A final * makes a name a prefix, and the topic "@logs" stands for all log topics. Optional: `permission: deny`, and host.
   acls: []
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:

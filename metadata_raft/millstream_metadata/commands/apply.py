@@ -200,6 +200,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "controller_elected": nodes.apply_controller_elected,
     "register_node": nodes.apply_register_node,
     "set_node_listeners": nodes.apply_set_node_listeners,
+    "set_node_log_topics": nodes.apply_set_node_log_topics,
     "fence_node": nodes.apply_fence_node,
     "unfence_node": nodes.apply_unfence_node,
     "drain_node": nodes.apply_drain_node,

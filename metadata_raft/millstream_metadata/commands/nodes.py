@@ -106,12 +106,21 @@ def _remove_truncated_replicas(builder: ImageBuilder, command: pb.RegisterNode) 
 
 def apply_set_node_listeners(builder: ImageBuilder, command: pb.SetNodeListeners) -> None:
     """Store the named listeners of the incarnation that is registered."""
-    node = builder.nodes.get(command.node_id)
-    if node is None or node.incarnation_id != command.incarnation_id:
-        raise ServiceError(
-            Reason.STALE_NODE_EPOCH, f"node {command.node_id} registered again or is gone"
-        )
+    node = _incarnation(builder, command.node_id, command.incarnation_id)
     builder.put_node(replace(node, listeners=listeners_of(command.listeners)))
+
+
+def apply_set_node_log_topics(builder: ImageBuilder, command: pb.SetNodeLogTopics) -> None:
+    """Store the log topics of the incarnation that is registered."""
+    node = _incarnation(builder, command.node_id, command.incarnation_id)
+    builder.put_node(replace(node, log_topics=tuple(command.log_topics)))
+
+
+def _incarnation(builder: ImageBuilder, node_id: int, incarnation_id: bytes) -> NodeState:
+    node = builder.nodes.get(node_id)
+    if node is None or node.incarnation_id != incarnation_id:
+        raise ServiceError(Reason.STALE_NODE_EPOCH, f"node {node_id} registered again or is gone")
+    return node
 
 
 def apply_fence_node(builder: ImageBuilder, command: pb.FenceNode) -> None:

@@ -7,7 +7,11 @@ from collections.abc import Iterable, Sequence
 
 from millstream_metadata.decisions.version import supported_version
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.metadata_version import FIRST_VERSION, LISTENERS_VERSION
+from millstream_metadata.metadata_version import (
+    FIRST_VERSION,
+    LISTENERS_VERSION,
+    LOG_TOPICS_VERSION,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -98,7 +102,11 @@ def decide_registration(
             )
         )
     )
-    return (*commands, *decide_listeners(image, registration))
+    return (
+        *commands,
+        *decide_listeners(image, registration),
+        *decide_log_topics(image, registration),
+    )
 
 
 def _check_address(
@@ -137,6 +145,21 @@ def decide_listeners(image: Image, registration: pb.Registration) -> Commands:
         listeners=registration.listeners,
     )
     return (command_pb.MetadataCommand(set_node_listeners=command),)
+
+
+def decide_log_topics(image: Image, registration: pb.Registration) -> Commands:
+    """Like ``decide_listeners``, for the log topics of a node."""
+    if not registration.log_topics or image.metadata_version < LOG_TOPICS_VERSION:
+        return ()
+    known = image.nodes.get(registration.node_id)
+    if known and known.incarnation_id == registration.incarnation_id and known.log_topics:
+        return ()
+    command = command_pb.SetNodeLogTopics(
+        node_id=registration.node_id,
+        incarnation_id=registration.incarnation_id,
+        log_topics=registration.log_topics,
+    )
+    return (command_pb.MetadataCommand(set_node_log_topics=command),)
 
 
 def decide_heartbeat(node: NodeState, heartbeat: pb.NodeHeartbeat) -> Commands:

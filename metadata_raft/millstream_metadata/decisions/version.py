@@ -12,7 +12,13 @@ from typing import Literal
 from msgspec import Struct
 
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import COMMAND_VERSIONS, FIRST_VERSION, LATEST_VERSION
+from millstream_metadata.metadata_version import (
+    COMMAND_VERSIONS,
+    FIRST_VERSION,
+    LATEST_VERSION,
+    LOG_TOPICS_VERSION,
+)
+from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, names_log_topics
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
@@ -94,13 +100,18 @@ def check_proposable(
         is_raise = kind == "raise_metadata_version"
         needed = command.raise_metadata_version.version if is_raise else 0
         needed = max(needed, COMMAND_VERSIONS[kind])
+        feature: str = kind
+        # An older node would store such an ACL and apply it to no topic, even if it denies access.
+        if any(map(names_log_topics, command.change_security.acls)):
+            feature = f"an ACL for {LOG_TOPICS_NAME}"
+            needed = LOG_TOPICS_VERSION
         if needed <= image.metadata_version:
             continue
         blocking = [str(limit) for limit in limits if limit.version < needed]
         if blocking or not is_raise:
             raise ServiceError(
                 Reason.UNSUPPORTED,
-                f"{kind} needs metadata version {needed}, but the cluster is at version "
+                f"{feature} needs metadata version {needed}, but the cluster is at version "
                 f"{image.metadata_version}: "
                 + ("; ".join(blocking) or "the controller is about to raise it, so try again"),
             )

@@ -8,7 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security.acls import CLUSTER_NAME
+from millstream_metadata.security.acls import CLUSTER_NAME, overlaps_topics
+from millstream_metadata.security.log_topics import (
+    LOG_TOPICS_NAME,
+    ClusterLogTopics,
+    enclosing_prefix,
+)
 from millstream_metadata.security.principals import PREFIX, WILDCARD
 from millstream_metadata.security.state import Acl
 
@@ -35,7 +40,9 @@ def allows(rule: Acl | None) -> bool:
 class AclIndex:
     """A set of ACLs. The cost of a decision does not depend on their number."""
 
-    def __init__(self, acls: Iterable[Acl]) -> None:
+    def __init__(self, acls: Iterable[Acl], log_topics: ClusterLogTopics) -> None:
+        #: The topics to which the rules for ``@logs`` apply.
+        self.log_topics = log_topics
         # By principal, resource type, pattern type and resource name.
         self._rules: dict[tuple[str, int, int, str], list[Acl]] = defaultdict(list)
         # By principal and resource type.
@@ -107,19 +114,37 @@ class AclIndex:
                 return rule
         return None
 
-    def allows_prefix(
-        self, principal: str, host: str, operation: int, resource_type: int, prefix: str
-    ) -> bool:
-        """Return True if an operation is allowed on every possible name with this prefix."""
-        # No ACL has a control character, so only the rules for the whole prefix match this name.
-        rule = self._own_rule(principal, host, operation, resource_type, prefix + "\0")
-        return allows(rule) and not any(
-            acl.resource_name.startswith(prefix)
-            and acl.host in (host, WILDCARD)
-            and acl.operation in (operation, pb.ACL_OPERATION_ALL)
-            for owner in (principal, _EVERYONE)
-            for acl in self._denying.get((owner, resource_type), ())
-        )
+    def deciding_rule_for_all(
+        self, principal: str, host: str, operation: int, pattern: str
+    ) -> Acl | None:
+        """Like ``deciding_rule``, for every topic that a name, a glob pattern or ``@logs`` can
+        select. A DENY rule decides even if it applies to only some of these topics."""
+        if pattern == LOG_TOPICS_NAME:
+            return self._rule_for_log_topics(principal, host, operation)
+        prefix = enclosing_prefix(pattern)
+        for owner in (principal, _EVERYONE):
+            for acl in self._denying.get((owner, _TOPIC), ()):
+                if (
+                    acl.host in (host, WILDCARD)
+                    and acl.operation in (operation, pb.ACL_OPERATION_ALL)
+                    and overlaps_topics(acl, prefix, self.log_topics)
+                ):
+                    return acl
+        rule = self.deciding_rule(principal, host, operation, _TOPIC, prefix)
+        # A rule for @logs covers a pattern such as `app-*-logs`, but not all of its prefix.
+        if rule is None and pattern in self.log_topics.patterns:
+            return self._own_rule(principal, host, operation, _TOPIC, LOG_TOPICS_NAME)
+        return rule
+
+    def _rule_for_log_topics(self, principal: str, host: str, operation: int) -> Acl | None:
+        rules = [
+            self.deciding_rule_for_all(principal, host, operation, pattern)
+            for pattern in self.log_topics.patterns or (WILDCARD,)
+        ]
+        denials = [rule for rule in rules if rule is not None and not allows(rule)]
+        if denials:
+            return denials[0]
+        return rules[0] if all(map(allows, rules)) else None
 
     def _candidates(self, principal: str, resource_type: int, name: str) -> Iterator[Acl]:
         rules = self._rules
@@ -127,4 +152,7 @@ class AclIndex:
             yield from rules.get((owner, resource_type, _LITERAL, name), ())
             for length in self._prefix_lengths.get((owner, resource_type), ()):
                 yield from rules.get((owner, resource_type, _PREFIXED, name[:length]), ())
+            for_logs = rules.get((owner, resource_type, _LITERAL, LOG_TOPICS_NAME))
+            if for_logs and resource_type == _TOPIC and self.log_topics.covers(name):
+                yield from for_logs
             yield from rules.get((owner, resource_type, _LITERAL, WILDCARD), ())

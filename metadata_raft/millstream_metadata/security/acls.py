@@ -3,6 +3,13 @@
 from ipaddress import IPv6Address, ip_address
 
 from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.security.log_topics import (
+    LOG_TOPICS_NAME,
+    ClusterLogTopics,
+    enclosing_prefix,
+    names_log_topics,
+    overlap,
+)
 from millstream_metadata.security.principals import PREFIX, WILDCARD, check_text
 from millstream_metadata.security.state import Acl
 from millstream_protocol.errors import Reason, ServiceError
@@ -63,20 +70,41 @@ def validated(acl: Acl) -> Acl:
             f"the topic name {name!r} contains *: use the pattern type PREFIXED with the text "
             "before the *, or LITERAL with * alone"
         )
-    return acl._replace(host=checked_host(acl.host), resource_name=name, pattern_type=pattern_type)
+    acl = acl._replace(host=checked_host(acl.host), resource_name=name, pattern_type=pattern_type)
+    is_topic = acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC
+    if is_topic and name.startswith("@") and not names_log_topics(acl):
+        raise _invalid(
+            f"no topic name begins with {name!r}: for all log topics, use exactly "
+            f"{LOG_TOPICS_NAME} with the pattern type LITERAL"
+        )
+    return acl
 
 
-def applies_to(acl: Acl, name: str) -> bool:
-    """Return True if the pattern of an ACL covers a resource of its type with this name."""
+def overlaps_topics(acl: Acl, name: str, log_topics: ClusterLogTopics) -> bool:
+    """Return True if an ACL for topics can apply to a topic, or to any topic of ``PREFIX*``."""
+    if names_log_topics(acl):
+        return log_topics.overlaps(name)
+    is_prefixed = acl.pattern_type == pb.ACL_PATTERN_TYPE_PREFIXED
+    return overlap(acl.resource_name + WILDCARD if is_prefixed else acl.resource_name, name)
+
+
+def applies_to(acl: Acl, name: str, log_topics: ClusterLogTopics) -> bool:
+    """Return True if the pattern of an ACL covers a resource of its type with this name. For
+    ``@logs``, it is enough that the ACL can cover one log topic."""
+    if names_log_topics(acl):
+        return name == LOG_TOPICS_NAME or log_topics.overlaps(name)
+    if name == LOG_TOPICS_NAME and acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC:
+        prefixes = map(enclosing_prefix, log_topics.patterns)
+        return any(overlaps_topics(acl, prefix, log_topics) for prefix in prefixes)
     if acl.pattern_type == pb.ACL_PATTERN_TYPE_PREFIXED:
         return name.startswith(acl.resource_name)
     return acl.resource_name in (name, WILDCARD)
 
 
-def matches(wanted: Acl, acl: Acl) -> bool:
+def matches(wanted: Acl, acl: Acl, log_topics: ClusterLogTopics) -> bool:
     """Return True if an ACL matches a filter, in which an unset field matches every value."""
     if wanted.pattern_type == pb.ACL_PATTERN_TYPE_MATCH:
-        if wanted.resource_name and not applies_to(acl, wanted.resource_name):
+        if wanted.resource_name and not applies_to(acl, wanted.resource_name, log_topics):
             return False
         wanted = wanted._replace(resource_name="", pattern_type=pb.ACL_PATTERN_TYPE_UNSPECIFIED)
     return all(
@@ -102,6 +130,8 @@ def acl_text(acl: Acl) -> str:
     if acl.resource_type != pb.ACL_RESOURCE_TYPE_CLUSTER:
         if acl.pattern_type == pb.ACL_PATTERN_TYPE_PREFIXED:
             resource = f"every {_type_text(acl.resource_type)} with prefix {acl.resource_name!r}"
+        elif names_log_topics(acl):
+            resource = f"every log topic ({LOG_TOPICS_NAME})"
         elif acl.resource_name == WILDCARD:
             resource = f"every {_type_text(acl.resource_type)}"
     effect = "allow" if acl.permission == pb.ACL_PERMISSION_ALLOW else "deny"

@@ -1,7 +1,6 @@
 """Decides which rules, events and saved searches a caller may see and change. No I/O."""
 
-import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 from millstream.v1 import security_service_pb2 as pb
@@ -12,7 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
+from millstream_server.runtime.text.topic_patterns import ALL_TOPICS, LOG_TOPICS
 
 _READ_TOPIC = pb.ACL_OPERATION_READ, pb.ACL_RESOURCE_TYPE_TOPIC
 _ALTER_CLUSTER = pb.ACL_OPERATION_ALTER, pb.ACL_RESOURCE_TYPE_CLUSTER, ""
@@ -45,12 +44,35 @@ class Permissions:
         return self._owns(owner, topics) or self.may_read_all(topics)
 
     def may_see(self, owner: str, topics: Iterable[str]) -> bool:
-        """True if the caller may see a definition. ``@logs`` is the console's default, and few
-        users may read all of its patterns, so its existing topics suffice here."""
+        """True if the caller may see a definition. Not every reader of the logs may read all
+        patterns of ``@logs``, so its existing topics suffice here."""
         if self.is_admin or self.may_see_results(owner, topics):
             return True
         others = (entry for entry in topics if entry != LOG_TOPICS)
         return self.may_read_all(others) and self._may_read_existing_logs
+
+    def may_see_search(self, owner: str, topics: Sequence[str], *, is_super_user: bool) -> bool:
+        """True if the caller may see a saved search. ``is_super_user`` describes the owner.
+
+        A search of all topics, which is the console's default, or of ``@logs`` names no topic, and
+        covers what each user may read. Its query can still be confidential, so it is shared only
+        with the owner's colleagues, and not with a team that reads other topics.
+        """
+        if self.may_see(owner, topics):
+            return True
+        wide = {ALL_TOPICS, LOG_TOPICS}.intersection(topics)
+        if not wide or not self.may_read_all(set(topics) - wide):
+            return False
+        if self._is_readable(LOG_TOPICS) or self._may_read_existing_logs:
+            return True
+        searched = [
+            topic.name
+            for topic in Scope(list(wide), self._log_topics).topics(self._image)
+            if is_super_user or self._may_read(owner, topic.name)
+        ]
+        if ALL_TOPICS in wide:
+            return any(map(self._is_readable, searched))
+        return bool(searched) and self.may_read_all(searched)
 
     def may_change(self, owner: str, topics: Iterable[str]) -> bool:
         """True if the caller may replace, mute or delete an item."""
@@ -91,12 +113,11 @@ class Permissions:
 
     def _is_readable(self, entry: str) -> bool:
         if entry not in self._readable:
-            question = self.principal, self._caller.host, *_READ_TOPIC
-            if entry == LOG_TOPICS:
-                readable = self.may_read_all(self._log_topics.patterns or ["*"])
-            elif is_pattern(entry):
-                readable = self._index.allows_prefix(*question, re.split(r"[*?[]", entry)[0])
-            else:
-                readable = allows(self._index.deciding_rule(*question, entry))
-            self._readable[entry] = readable
+            self._readable[entry] = self._may_read(self.principal, entry)
         return self._readable[entry]
+
+    def _may_read(self, principal: str, entry: str) -> bool:
+        host = self._caller.host
+        return allows(
+            self._index.deciding_rule_for_all(principal, host, pb.ACL_OPERATION_READ, entry)
+        )

@@ -15,6 +15,7 @@ import structlog
 from millstream_metadata.decisions.nodes import (
     decide_heartbeat,
     decide_listeners,
+    decide_log_topics,
     decide_registration,
     expire_sessions,
     fence,
@@ -217,6 +218,7 @@ class NodeLiveness:
         else:
             self.archive_usable.pop(node.node_id, None)
         commands = decide_listeners(self._controller.image, stream.registration)
+        commands += decide_log_topics(self._controller.image, stream.registration)
         commands += decide_heartbeat(node, heartbeat)
         if commands:
             await self._controller.commit(commands)

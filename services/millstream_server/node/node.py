@@ -346,6 +346,7 @@ class Node:
             kafka_host=ports.first.kafka_host,
             kafka_port=ports.first.kafka_port,
             listeners=tuple(ports.named),
+            log_topics=settings.log_topics(config).patterns,
             rack=config.rack,
             roles=frozenset(config.process_roles),
             version=metadata.version("millstream"),

@@ -105,6 +105,7 @@ def security_config(
         super_users=frozenset(config.super_users),
         admin_token_hash=admin_token_hash,
         decoy_key=decoy_key,
+        log_topics=log_topics(config).patterns,
         principal_mapping=PrincipalMapping(
             config.tls_principal_mapping_rules, checks_names=config.authenticates
         ),

@@ -31,6 +31,8 @@ class NodeIdentity(Struct, frozen=True):
     kafka_port: int = 0
     # All listeners except the first.
     listeners: tuple[NamedListener, ...] = ()
+    # The names and glob patterns of the node's log topics.
+    log_topics: tuple[str, ...] = ()
 
     @property
     def address(self) -> str:

@@ -39,6 +39,8 @@ class SecurityConfig(Struct, frozen=True):
     admin_token_hash: bytes = b""
     # The key from which the decoy credentials of unknown users are derived.
     decoy_key: bytes = field(default_factory=secrets.token_bytes)
+    # The names and glob patterns of this node's log topics.
+    log_topics: tuple[str, ...] = ()
     principal_mapping: PrincipalMapping = field(default_factory=PrincipalMapping)
 
     def __repr__(self) -> str:

@@ -140,6 +140,9 @@ COMMANDS = {
             max_size=2,
         ),
     ),
+    "set_node_log_topics": built(
+        pb.SetNodeLogTopics, node_id=NODES, incarnation_id=ID16, log_topics=st.just(["logs.*"])
+    ),
     "bind_archive": built(pb.BindArchive, archive_id=st.sampled_from(["a", "b"])),
     "commit_archive_pointers": built(
         pb.CommitArchivePointers,

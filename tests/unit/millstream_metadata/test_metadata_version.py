@@ -56,7 +56,9 @@ def test_only_the_commands_of_release_0_2_0_have_version_1() -> None:
 
 
 REPORTS = st.dictionaries(
-    st.integers(1, 4), st.sampled_from([OLD, HELD, NEW, NEW, NEW, own_report(9)]), min_size=3
+    st.integers(1, 4),
+    st.sampled_from([OLD, HELD, NEW, NEW, NEW, own_report(LATEST_VERSION)]),
+    min_size=3,
 )
 
 

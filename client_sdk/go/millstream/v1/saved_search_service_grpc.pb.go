@@ -33,7 +33,8 @@ const (
 // Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 //
 // Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-// may read every topic that it can select.
+// may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+// readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
 type SavedSearchServiceClient interface {
 	// Stores a search. Fails with RESOURCE_ALREADY_EXISTS if the name is in use, unless `replace` is set.
 	SaveSearch(ctx context.Context, in *SaveSearchRequest, opts ...grpc.CallOption) (*SaveSearchResponse, error)
@@ -88,7 +89,8 @@ func (c *savedSearchServiceClient) ListSavedSearches(ctx context.Context, in *Li
 // Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 //
 // Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-// may read every topic that it can select.
+// may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+// readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
 type SavedSearchServiceServer interface {
 	// Stores a search. Fails with RESOURCE_ALREADY_EXISTS if the name is in use, unless `replace` is set.
 	SaveSearch(context.Context, *SaveSearchRequest) (*SaveSearchResponse, error)

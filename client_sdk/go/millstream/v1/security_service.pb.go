@@ -1501,7 +1501,8 @@ type Acl struct {
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	// The type of the resource.
 	ResourceType AclResourceType `protobuf:"varint,3,opt,name=resource_type,json=resourceType,proto3,enum=millstream.v1.AclResourceType" json:"resource_type,omitempty"`
-	// The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`.
+	// The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
+	// on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
 	ResourceName string `protobuf:"bytes,4,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
 	// In a new ACL, the default is LITERAL.
 	PatternType AclPatternType `protobuf:"varint,5,opt,name=pattern_type,json=patternType,proto3,enum=millstream.v1.AclPatternType" json:"pattern_type,omitempty"`
@@ -1888,7 +1889,7 @@ type CheckAccessRequest struct {
 	Operation AclOperation `protobuf:"varint,3,opt,name=operation,proto3,enum=millstream.v1.AclOperation" json:"operation,omitempty"`
 	// The type of the resource.
 	ResourceType AclResourceType `protobuf:"varint,4,opt,name=resource_type,json=resourceType,proto3,enum=millstream.v1.AclResourceType" json:"resource_type,omitempty"`
-	// The name of the resource. It is ignored for the cluster.
+	// The name of the resource. It is ignored for the cluster. The topic `@logs` asks about all possible log topics.
 	ResourceName  string `protobuf:"bytes,5,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -6,6 +6,7 @@ from dataclasses import asdict
 from typing import Any
 
 from millstream._admin.operation import Operation
+from millstream._admin.quorum import describe_quorum
 from millstream._admin.security_types import (
     AccessDecision,
     Acl,
@@ -19,7 +20,7 @@ from millstream._admin.security_types import (
 )
 from millstream._client import methods
 from millstream._client.secrets import is_utf8
-from millstream._errors import InvalidRequestError
+from millstream._errors import InvalidRequestError, UnsupportedError
 from millstream.v1 import security_service_pb2 as pb
 
 # The fields of an ACL that are enums, with the prefix of their values.
@@ -33,6 +34,8 @@ _MECHANISMS = {
     pb.SCRAM_MECHANISM_SHA_256: "SCRAM-SHA-256",
     pb.SCRAM_MECHANISM_SHA_512: "SCRAM-SHA-512",
 }
+_LOG_TOPICS = "@logs"
+_LOG_TOPICS_METADATA_VERSION = 10
 _LIFETIME_MS_MAX = 2**64 - 1
 
 
@@ -131,7 +134,24 @@ async def create_acls(operation: Operation, acls: Iterable[Acl]) -> list[Acl]:
     request = pb.CreateAclsRequest(acls=[_message(acl) for acl in acls])
     if not request.acls:
         return []
+    topics = [
+        acl.resource_name for acl in request.acls if acl.resource_type == pb.ACL_RESOURCE_TYPE_TOPIC
+    ]
+    if _LOG_TOPICS in topics:
+        await _check_log_topics_supported(operation)
     return [_acl(acl) for acl in (await operation.call(methods.CREATE_ACLS, request)).created]
+
+
+async def _check_log_topics_supported(operation: Operation) -> None:
+    """Raise UnsupportedError if the cluster may have nodes of version 0.4.0 or older. Their
+    controller would accept an ACL for ``@logs``, and they would apply it to no topic."""
+    version = (await describe_quorum(operation)).metadata_version
+    if version < _LOG_TOPICS_METADATA_VERSION:
+        raise UnsupportedError(
+            f"an ACL for {_LOG_TOPICS} needs metadata version {_LOG_TOPICS_METADATA_VERSION}, but "
+            f"the cluster is at version {version}: upgrade all nodes and check their "
+            "metadata.version.max, or name each topic or prefix"
+        )
 
 
 async def delete_acls(

@@ -69,7 +69,8 @@ class CreatedToken:
 class Acl:
     """A rule that allows or denies an operation: ``Acl("User:alice", "READ", "TOPIC", "orders")``.
 
-    The cluster needs no ``resource_name``. The literal name "*" stands for all resources of a type.
+    The cluster needs no ``resource_name``. The literal name "*" stands for all resources of a type,
+    and the topic "@logs" for all log topics.
     """
 
     principal: str
@@ -86,6 +87,7 @@ class AclFilter:
     """Selects ACLs. None matches every value.
 
     The pattern type "MATCH" selects all ACLs that apply to ``resource_name``, including prefixes.
+    With the name "@logs", it selects all ACLs that can apply to a log topic.
     """
 
     principal: str | None = None

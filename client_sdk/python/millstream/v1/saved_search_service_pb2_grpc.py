@@ -29,7 +29,8 @@ class SavedSearchServiceStub(object):
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     def __init__(self, channel):
@@ -59,7 +60,8 @@ class SavedSearchServiceServicer(object):
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     def SaveSearch(self, request, context):
@@ -113,7 +115,8 @@ class SavedSearchService(object):
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     @staticmethod

@@ -30,7 +30,8 @@ class SavedSearchServiceStub:
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     @_typing.overload
@@ -49,7 +50,8 @@ class SavedSearchServiceAsyncStub(SavedSearchServiceStub):
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -64,7 +66,8 @@ class SavedSearchServiceServicer(metaclass=_abc_1.ABCMeta):
     """Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
 
     Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
-    may read every topic that it can select.
+    may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+    readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
     """
 
     @_abc_1.abstractmethod

@@ -781,7 +781,9 @@ class Acl(_message.Message):
     resource_type: Global___AclResourceType.ValueType
     """The type of the resource."""
     resource_name: _builtins.str
-    """The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`."""
+    """The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
+    on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
+    """
     pattern_type: Global___AclPatternType.ValueType
     """In a new ACL, the default is LITERAL."""
     operation: Global___AclOperation.ValueType
@@ -975,7 +977,7 @@ class CheckAccessRequest(_message.Message):
     resource_type: Global___AclResourceType.ValueType
     """The type of the resource."""
     resource_name: _builtins.str
-    """The name of the resource. It is ignored for the cluster."""
+    """The name of the resource. It is ignored for the cluster. The topic `@logs` asks about all possible log topics."""
     def __init__(
         self,
         *,

@@ -109,6 +109,7 @@ class Registration(_message.Message):
     KAFKA_PORT_FIELD_NUMBER: _builtins.int
     METADATA_VERSIONS_FIELD_NUMBER: _builtins.int
     LISTENERS_FIELD_NUMBER: _builtins.int
+    LOG_TOPICS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the node's folder belongs to."""
     node_id: _builtins.int
@@ -151,6 +152,10 @@ class Registration(_message.Message):
     def listeners(self) -> _containers.RepeatedCompositeFieldContainer[_metadata_command_pb2.ListenerRecord]:
         """All listeners except the first. The controller stores them as soon as the cluster has metadata version 4."""
 
+    @_builtins.property
+    def log_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names and patterns of the node's log topics. The controller stores them as soon as the cluster has metadata version 10."""
+
     def __init__(
         self,
         *,
@@ -171,10 +176,11 @@ class Registration(_message.Message):
         kafka_port: _builtins.int = ...,
         metadata_versions: _metadata_command_pb2.MetadataVersionReport | None = ...,
         listeners: _abc.Iterable[_metadata_command_pb2.ListenerRecord] | None = ...,
+        log_topics: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["metadata_versions", b"metadata_versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "metadata_versions", b"metadata_versions", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "log_topics", b"log_topics", "metadata_versions", b"metadata_versions", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

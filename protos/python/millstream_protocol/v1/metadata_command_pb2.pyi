@@ -146,6 +146,7 @@ class MetadataCommand(_message.Message):
     FORGET_DELETED_TOPICS_FIELD_NUMBER: _builtins.int
     CHANGE_BACKUPS_FIELD_NUMBER: _builtins.int
     ATTACH_SOURCES_FIELD_NUMBER: _builtins.int
+    SET_NODE_LOG_TOPICS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -278,6 +279,10 @@ class MetadataCommand(_message.Message):
     def attach_sources(self) -> _backup_metadata_pb2.AttachSources:
         """See `AttachSources`."""
 
+    @_builtins.property
+    def set_node_log_topics(self) -> Global___SetNodeLogTopics:
+        """See `SetNodeLogTopics`."""
+
     def __init__(
         self,
         *,
@@ -314,12 +319,13 @@ class MetadataCommand(_message.Message):
         forget_deleted_topics: Global___ForgetDeletedTopics | None = ...,
         change_backups: _backup_metadata_pb2.ChangeBackups | None = ...,
         attach_sources: _backup_metadata_pb2.AttachSources | None = ...,
+        set_node_log_topics: Global___SetNodeLogTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "attach_sources", b"attach_sources", "bind_archive", b"bind_archive", "cancel_reassignment", b"cancel_reassignment", "change_backups", b"change_backups", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "commit_archive_pointers", b"commit_archive_pointers", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "forget_deleted_topics", b"forget_deleted_topics", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "set_node_log_topics", b"set_node_log_topics", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog", "bind_archive", "commit_archive_pointers", "forget_deleted_topics", "change_backups", "attach_sources", "set_node_log_topics"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -526,6 +532,38 @@ class SetNodeListeners(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SetNodeListeners: _TypeAlias = SetNodeListeners  # noqa: Y015
+
+@_typing.final
+class SetNodeLogTopics(_message.Message):
+    """Stores the log topics of a registered node, which ACLs for `@logs` cover. Like `SetNodeListeners`, it is a separate command."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    INCARNATION_ID_FIELD_NUMBER: _builtins.int
+    LOG_TOPICS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Id of the node."""
+    incarnation_id: _builtins.bytes
+    """The incarnation that has these log topics. The command is rejected if another one is registered."""
+    @_builtins.property
+    def log_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Topic names and glob patterns."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+        incarnation_id: _builtins.bytes = ...,
+        log_topics: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation_id", b"incarnation_id", "log_topics", b"log_topics", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetNodeLogTopics: _TypeAlias = SetNodeLogTopics  # noqa: Y015
 
 @_typing.final
 class ListenerRecord(_message.Message):
@@ -1532,6 +1570,7 @@ class NodeRecord(_message.Message):
     KAFKA_HOST_FIELD_NUMBER: _builtins.int
     KAFKA_PORT_FIELD_NUMBER: _builtins.int
     LISTENERS_FIELD_NUMBER: _builtins.int
+    LOG_TOPICS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the node."""
     epoch: _builtins.int
@@ -1576,6 +1615,10 @@ class NodeRecord(_message.Message):
     def listeners(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListenerRecord]:
         """All listeners except the first. Empty below metadata version 4."""
 
+    @_builtins.property
+    def log_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names and patterns of the node's log topics. Empty below metadata version 10."""
+
     def __init__(
         self,
         *,
@@ -1599,10 +1642,11 @@ class NodeRecord(_message.Message):
         kafka_host: _builtins.str = ...,
         kafka_port: _builtins.int = ...,
         listeners: _abc.Iterable[Global___ListenerRecord] | None = ...,
+        log_topics: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "decommissioning", b"decommissioning", "directory_id", b"directory_id", "epoch", b"epoch", "fenced", b"fenced", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "log_dir_offline", b"log_dir_offline", "node_id", b"node_id", "port", b"port", "rack", b"rack", "registered_version", b"registered_version", "roles", b"roles", "served_epoch", b"served_epoch", "session_timeout_ms", b"session_timeout_ms", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "decommissioning", b"decommissioning", "directory_id", b"directory_id", "epoch", b"epoch", "fenced", b"fenced", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "listeners", b"listeners", "log_dir_offline", b"log_dir_offline", "log_topics", b"log_topics", "node_id", b"node_id", "port", b"port", "rack", b"rack", "registered_version", b"registered_version", "roles", b"roles", "served_epoch", b"served_epoch", "session_timeout_ms", b"session_timeout_ms", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,7 +158,11 @@ function AddDialog({ onClose }: { onClose: () => void }) {
           name="resource"
           required
           disabled={resourceType === AclResourceType.CLUSTER}
-          hint="A name, or a prefix followed by *."
+          hint={
+            resourceType === AclResourceType.TOPIC
+              ? "A name, a prefix followed by *, or @logs for all log topics."
+              : "A name, or a prefix followed by *."
+          }
         />
       </div>
       <div className="field-row">

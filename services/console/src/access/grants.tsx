@@ -55,7 +55,7 @@ export function GrantFields() {
         label="Use transactional IDs"
         name="transactionalIds"
         placeholder="None"
-        hint="Separate names with commas. logs.* stands for all names that begin with “logs.”."
+        hint="Separate names with commas. shop.* stands for all names that begin with “shop.”, and the topic @logs for all log topics."
       />
     </fieldset>
   );

@@ -24,6 +24,7 @@ from millstream_server.alerts.serving.validation import (
 )
 from millstream_server.logs.queries.request import check_query
 from millstream_server.logs.queries.scope import Scope, names_topic
+from millstream_server.logs.queries.standing.reading.topics import RULE_OWNER
 from millstream_server.runtime.rpc.access import TOPIC
 from millstream_server.runtime.rpc.callers import Caller
 
@@ -173,6 +174,7 @@ class ApplyPlan:
             scope = Scope(rule.topics, self._store.log_topics, access)
             scope.check(self._image, owner, with_patterns=True)
             yield from (hint.text for hint in scope.hints(self._image, owner))
+            yield from scope.permission_warnings(self._image, RULE_OWNER)
         except ServiceError as error:
             yield f"{error.message[0].upper()}{error.message[1:]}."
 

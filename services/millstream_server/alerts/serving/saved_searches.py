@@ -4,6 +4,7 @@ from millstream.v1 import saved_search_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+from millstream_server.alerts.permissions import Permissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import check_search
 from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
@@ -51,7 +52,7 @@ class SavedSearchServicer:
         async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteSavedSearchResponse:
             permissions = self._store.permissions(caller)
             old = image.catalog.searches.get(request.name)
-            if old is None or not permissions.may_see(old.owner, old.topics):
+            if old is None or not self._is_visible(old, permissions):
                 raise ServiceError(
                     Reason.UNKNOWN_RESOURCE, f"there is no saved search {clipped(request.name)!r}"
                 )
@@ -68,10 +69,14 @@ class SavedSearchServicer:
         searches = (await self._store.newest_image()).catalog.searches
         permissions, response = self._store.permissions(caller), pb.ListSavedSearchesResponse()
         for _, search in sorted(searches.items()):
-            if permissions.may_see(search.owner, search.topics):
+            if self._is_visible(search, permissions):
                 response.searches.append(search)
                 response.searches[-1].editable = permissions.may_change(search.owner, search.topics)
         return response
+
+    def _is_visible(self, search: pb.SavedSearch, permissions: Permissions) -> bool:
+        is_super_user = self._store.authorizer.is_super_user(search.owner)
+        return permissions.may_see_search(search.owner, search.topics, is_super_user=is_super_user)
 
 
 def _searched(request: pb.SaveSearchRequest) -> list[Resource]:

@@ -1,7 +1,7 @@
 """``millstream acl``: allow, deny, delete, list, check."""
 
 from collections.abc import Sequence
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -39,6 +39,9 @@ from millstream_server.cli.security.resources import (
 )
 from millstream_server.cli.security.users import warn_if_unknown
 
+if TYPE_CHECKING:
+    from millstream import Acl, Admin
+
 _FILTERS_PER_REQUEST = 1000
 
 
@@ -66,7 +69,8 @@ _TOPICS = Annotated[
     typer.Option(
         "--topic",
         metavar="TOPIC",
-        help="A topic, a prefix such as `'logs.*'`, or `'*'` for all topics.",
+        help="A topic, a prefix such as `'logs.*'`, `@logs` for all log topics, or `'*'` for all "
+        "topics.",
         autocompletion=complete_topic,
     ),
 ]
@@ -109,7 +113,7 @@ def allow(
     The command adds an ACL for each operation and resource. Without `--host`, the ACLs apply to
     all addresses. For example:
 
-        millstream acl allow alice read --topic 'logs.*' --group 'alice-*'
+        millstream acl allow alice read --topic @logs --group 'alice-*'
         millstream acl allow shipper write create --topic 'logs.*'
         millstream acl allow billing write --transactional-id 'billing-*'
     """
@@ -210,16 +214,15 @@ def list_acls(
     """List the ACLs.
 
     With a user or a resource, the command lists the ACLs that apply to it, including those for all
-    users and for matching prefixes.
+    users, for matching prefixes and for `@logs`.
     """
     resources = parse_resources(topics, groups, transactional_ids, cluster)
     principal = None if user is None else parse_principal(user)
     with invocation.admin() as admin:
         found = [
             acl
-            for acl in admin.list_acls()
-            if (principal is None or acl.principal in (principal, EVERYONE))
-            and (not resources or any(map(resource_of(acl).overlaps, resources)))
+            for acl in (_acls_for(admin, resources) if resources else admin.list_acls())
+            if principal is None or acl.principal in (principal, EVERYONE)
         ]
         mode = admin.describe_caller().authorization_mode
     is_filtered = principal or resources
@@ -248,7 +251,12 @@ def check(
     ],
     topics: Annotated[
         list[str] | None,
-        typer.Option("--topic", metavar="TOPIC", help="A topic.", autocompletion=complete_topic),
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="A topic, or `@logs` for all log topics.",
+            autocompletion=complete_topic,
+        ),
     ] = None,
     groups: Annotated[
         list[str] | None,
@@ -276,8 +284,6 @@ def check(
 
         millstream acl check alice read --topic logs.shop
     """
-    from millstream import AclFilter
-
     principal = parse_principal(user)
     resources = parse_resources(topics, groups, transactional_ids, cluster)
     name, *others = _applicable([operation], resources)
@@ -299,9 +305,8 @@ def check(
         ]
         by_host = [
             acl
-            for name in (() if host else (principal, EVERYONE))
-            for acl in admin.list_acls(AclFilter(name))
-            if acl.host != "*" and any(map(resource_of(acl).overlaps, resources))
+            for acl in (() if host else _acls_for(admin, resources))
+            if acl.host != "*" and acl.principal in (principal, EVERYONE)
         ]
     pairs = list(zip(resources, decisions, strict=True))
     for resource, decision in pairs if output.prints_tables else ():
@@ -318,6 +323,22 @@ def check(
     warn_if_unenforced(output, decisions[0].authorization_mode)
     if not all(decisions):
         raise Finished(EXIT_FAILED)
+
+
+def _acls_for(admin: "Admin", resources: Sequence[Resource]) -> list["Acl"]:
+    """Return the ACLs that can apply to any of the resources."""
+    from millstream import AclFilter
+
+    acls = admin.list_acls()
+    # Only the cluster knows which topics @logs covers.
+    matched: set[Acl] = set()
+    if any(resource.is_log_topics for resource in (*resources, *map(resource_of, acls))):
+        for resource in resources:
+            wanted = AclFilter(
+                resource_type=resource.type, resource_name=resource.typed_name, pattern_type="MATCH"
+            )
+            matched.update(admin.list_acls(wanted))
+    return [acl for acl in acls if acl in matched or any(map(resource_of(acl).overlaps, resources))]
 
 
 def _add(

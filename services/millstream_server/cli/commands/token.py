@@ -63,7 +63,7 @@ def create(
     of its user, and the permission options add ACLs for that user. For example:
 
         millstream token create shipper --write logs --save-to shipper.token
-        millstream token create dashboard --read 'logs.*' --expires 90d
+        millstream token create dashboard --read @logs --expires 90d
     """
     from millstream import MillstreamError
 

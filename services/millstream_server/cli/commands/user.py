@@ -54,7 +54,7 @@ def create(
     The command prompts for the password, or reads it from stdin if that is not a terminal. The
     permission options add ACLs for the user. For example:
 
-        millstream user create alice --read 'logs.*'
+        millstream user create alice --read @logs
         millstream user create billing --generate --read orders --group billing
     """
     check_password_name(name)

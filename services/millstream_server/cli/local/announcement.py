@@ -135,7 +135,7 @@ class Announcement:
                 *([f"millstream search {_SAMPLE_QUERY}"] if has_sample else []),
             ],
             "To create a TOKEN for an application:": [
-                "millstream token create shipper --write logs --write 'logs.*' --write otlp-logs"
+                "millstream token create shipper --write @logs"
             ],
         }
         if self.kafka_address:

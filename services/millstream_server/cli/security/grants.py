@@ -29,7 +29,8 @@ READ = Annotated[
     typer.Option(
         "--read",
         metavar="TOPIC",
-        help="Allow searching and consuming a topic, or a prefix such as `'logs.*'`.",
+        help="Allow searching and consuming a topic, a prefix such as `'shop.*'`, or `@logs` "
+        "for all log topics.",
         autocompletion=complete_topic,
         rich_help_panel=_SECTION,
     ),
@@ -39,7 +40,7 @@ WRITE = Annotated[
     typer.Option(
         "--write",
         metavar="TOPIC",
-        help="Allow creating and producing to a topic or a prefix.",
+        help="Allow creating and producing to a topic, a prefix or `@logs`.",
         autocompletion=complete_topic,
         rich_help_panel=_SECTION,
     ),
@@ -159,7 +160,7 @@ class Grant:
         elif not self._acls:
             output.note(
                 f"{user} has no permissions yet; add some with, for example, "
-                f"`millstream acl allow {shlex.quote(user)} read --topic 'logs.*'`"
+                f"`millstream acl allow {shlex.quote(user)} read --topic @logs`"
             )
         acl_output.warn_if_unauthenticated(output, admin.describe_caller())
         acl_output.warn_if_unenforced(output, decision.authorization_mode)

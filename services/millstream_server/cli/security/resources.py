@@ -37,6 +37,16 @@ class Resource(NamedTuple):
         return self.pattern_type == "PREFIXED" or self.name == "*"
 
     @property
+    def is_log_topics(self) -> bool:
+        """True for ``@logs``, whose topics only the cluster knows."""
+        return self == Resource("TOPIC", LOG_TOPICS)
+
+    @property
+    def typed_name(self) -> str:
+        """The name as it is typed, with a final ``*`` for a prefix."""
+        return self.name + "*" if self.pattern_type == "PREFIXED" else self.name
+
+    @property
     def likely_mistake(self) -> str:
         """A warning if the name looks like Kafka's prefix or like a regular expression."""
         kind, name, is_prefix = _noun(self.type), self.name, self.pattern_type == "PREFIXED"
@@ -68,7 +78,7 @@ class Resource(NamedTuple):
     def __str__(self) -> str:
         if self.type == "CLUSTER":
             return "cluster"
-        return f"{_noun(self.type)} {self.name}{'*' if self.pattern_type == 'PREFIXED' else ''}"
+        return f"{_noun(self.type)} {self.typed_name}"
 
 
 CLUSTER = Resource("CLUSTER", "kafka-cluster")
@@ -87,14 +97,12 @@ def parse_resource(kind: str, text: str) -> Resource:
             "'logs.*'"
         )
     if kind == "TOPIC" and text == LOG_TOPICS:
-        raise UsageError(
-            f"an ACL cannot name {LOG_TOPICS}: repeat the option for each entry of the setting "
-            "log.topics, such as logs and 'logs.*'"
-        )
+        return Resource(kind, text)
     if kind == "TOPIC" and not _TOPIC_NAME.fullmatch(name):
         raise UsageError(
             f"{text!r} matches no topic: use letters, digits, '.', '_' and '-', optionally "
-            "followed by *, and repeat the option for several topics"
+            f"followed by *, or {LOG_TOPICS} for all log topics, and repeat the option for several "
+            "topics"
         )
     return Resource(kind, name, "LITERAL" if name == text else "PREFIXED")
 

@@ -298,6 +298,7 @@ class NodeSessionClient:
             kafka_host=self._identity.kafka_host,
             kafka_port=self._identity.kafka_port,
             listeners=listener_records(self._identity.listeners),
+            log_topics=self._identity.log_topics,
             rack=self._identity.rack,
             version=self._identity.version,
             directory_id=self._registration.directory_id,

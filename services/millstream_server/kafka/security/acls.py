@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security import acls, records
+from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import WILDCARD
 from millstream_metadata.security.state import Acl
 from millstream_protocol.kafka_error_codes import ErrorCode
@@ -96,7 +97,9 @@ class Acls:
                     done = await self._service.call(
                         SecurityServicer.delete_acls, grpc_request, call
                     )
-                    await asyncio.to_thread(_report_matches, done.deleted, accepted)
+                    await asyncio.to_thread(
+                        _report_matches, done.deleted, accepted, self._service.log_topics
+                    )
             await asyncio.sleep(0)
         return delete_acls.DeleteAclsResponse(filter_results=[result for _, result in parts])
 
@@ -160,7 +163,9 @@ def _by_resource(listed: Sequence[pb.Acl]) -> list[describe_acls.DescribeAclsRes
 
 
 def _report_matches(
-    deleted: Sequence[pb.Acl], filters: Sequence[tuple[Acl, delete_acls.DeleteAclsFilterResult]]
+    deleted: Sequence[pb.Acl],
+    filters: Sequence[tuple[Acl, delete_acls.DeleteAclsFilterResult]],
+    log_topics: ClusterLogTopics,
 ) -> None:
     reports = {
         acl: delete_acls.DeleteAclsMatchingAcl(
@@ -176,5 +181,8 @@ def _report_matches(
     }
     for wanted, result in filters:
         # A filter that equals an ACL has no unset field, so it matches only that ACL.
-        found = [wanted] if wanted in reports else [a for a in reports if acls.matches(wanted, a)]
+        if wanted in reports:
+            found = [wanted]
+        else:
+            found = [acl for acl in reports if acls.matches(wanted, acl, log_topics)]
         result.matching_acls = [reports[acl] for acl in found]

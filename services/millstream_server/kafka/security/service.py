@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.callers import Caller
@@ -17,6 +18,11 @@ class Service:
 
     def __init__(self, servicer: SecurityServicer | None) -> None:
         self._servicer = servicer
+
+    @property
+    def log_topics(self) -> ClusterLogTopics:
+        """The topics to which the ACLs for ``@logs`` apply."""
+        return ClusterLogTopics() if self._servicer is None else self._servicer.log_topics
 
     async def call(
         self,

@@ -8,7 +8,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern, regular_expression
+from millstream_server.runtime.text.topic_patterns import (
+    ALL_TOPICS,
+    LOG_TOPICS,
+    is_pattern,
+    regular_expression,
+)
 
 ENTRIES_MAX = 1000
 _PATTERNS_MAX = 64
@@ -39,6 +44,7 @@ class Scope:
         if len(entries) > ENTRIES_MAX or len(patterns) > _PATTERNS_MAX:
             raise _invalid(f"at most {ENTRIES_MAX} entries, of which {_PATTERNS_MAX} are patterns")
         self._patterns = {pattern: _compile(pattern) for pattern in patterns}
+        self._log_topics = log_topics
         self._has_logs = LOG_TOPICS in entries
         self._log_patterns = log_topics.patterns if self._has_logs else ()
         self._any_pattern = _compile(*patterns, *self._log_patterns)
@@ -101,6 +107,38 @@ class Scope:
             "(the setting log.topics)."
         )
         return [Hint(text, is_negated=False)]
+
+    def permission_warnings(self, image: Image, reader: str) -> list[str]:
+        """Return a warning if ACLs keep ``reader`` from searching some of the selected topics.
+
+        The warning reveals that a hidden topic exists. A caller who could obtain it for any pattern
+        could guess the topic's name letter by letter. It therefore covers only fixed sets of
+        topics: ``@logs``, all topics, and each pattern in log.topics, such as ``logs.*``.
+        """
+        if not self._access.enforced:
+            return []
+        selected_sets = [
+            pattern
+            for pattern in (ALL_TOPICS, *self._log_topics.patterns)
+            # A selection that matches the text `logs.*` is taken to cover that pattern.
+            if is_pattern(pattern)
+            and self._any_pattern.fullmatch(pattern.encode())
+            and self._accepts(pattern)
+        ]
+        selected = _compile(*selected_sets, *self._log_patterns)
+        hidden = [
+            topic.name
+            for topic in image.topics.values()
+            if not topic.internal
+            and selected.fullmatch(topic.name.encode())
+            and not self._access.permits(TOPIC, topic.name)
+        ]
+        if not hidden:
+            return []
+        cause = f"because {reader} does not have the permission READ on them"
+        if any(map(self._log_topics.includes, hidden)):
+            return [f"Some log topics are left out, {cause}."]
+        return [f"Some topics are left out, {cause}. None of them is a log topic."]
 
     def _matches(self, pattern: Any, topic: TopicState) -> bool:
         return not topic.internal and self._matches_name(pattern, topic.name)

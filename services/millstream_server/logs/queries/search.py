@@ -6,7 +6,7 @@ records then starts another round several times a second.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as search_pb
@@ -65,7 +65,9 @@ class Search:
         position: Position,
         hints: Sequence[Hint],
         aggregation: Aggregation | None = None,
+        check_permissions: Callable[[Image], list[str]] = lambda image: [],
     ) -> None:
+        """``check_permissions`` returns the warnings about the topics that ACLs hide."""
         self._context = context
         self._now_ms = context.clock.monotonic_ms
         self._leaders = leaders
@@ -90,6 +92,8 @@ class Search:
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHits("" if request.cursor else own_query)
         self._hints = hints
+        self._check_permissions = check_permissions
+        self._permission_warnings = check_permissions(context.routing.image)
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
         self._merge = Merge([], newest_first=False, memory_bytes=0)
@@ -164,6 +168,7 @@ class Search:
             if image is not self._context.routing.image:
                 image = self._context.routing.image
                 position.add(self._scope.topics(image))
+                self._permission_warnings = self._check_permissions(image)
             for partition, found in (
                 await self._leaders.log_ranges(position.ranges, wait=False)
             ).items():
@@ -184,7 +189,7 @@ class Search:
                 for failure in self._failures()
             ]
             self._diagnosis.conclude(is_complete=False, is_following=True)
-            problems = failures, self._diagnosis.warnings
+            problems = failures, self._diagnosis.warnings, self._permission_warnings
             if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = problems
                 yield self._response()
@@ -342,7 +347,7 @@ class Search:
         is_counting = self._request.HasField("count")
         if not (is_counting or position.following):
             merge.note_progress()
-        warnings = self._diagnosis.warnings + self._result_warnings
+        warnings = self._permission_warnings + self._diagnosis.warnings + self._result_warnings
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
             partitions_done=sum(

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Iterator
+from functools import partial
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
@@ -103,10 +104,19 @@ class Searches:
         hints = check_query(request.query)
         position = starting_position(request, context.clock.wall_ms())
         await self._select_topics(request, scope, position, caller)
-        hints += scope.hints(self._routing.image, principal_text(caller.principal))
+        principal = principal_text(caller.principal)
+        hints += scope.hints(self._routing.image, principal)
         leaders = Leaders(context, caller)
         search = Search(
-            context, leaders, self._memory, request, scope, position, hints, aggregation
+            context,
+            leaders,
+            self._memory,
+            request,
+            scope,
+            position,
+            hints,
+            aggregation,
+            partial(scope.permission_warnings, reader=principal),
         )
         async with contextlib.aclosing(search.responses()) as responses:
             async for response in responses:
@@ -135,17 +145,20 @@ class Searches:
     async def access_hints(
         self, caller: Caller, pattern: str, accepts_topic: Callable[[str], bool]
     ) -> list[str]:
-        """Return a hint if ACLs leave a caller neither a selected topic nor any log topic. That is
-        not an error, because a topic that the caller may read can be created later."""
+        """Return a warning if ACLs hide selected topics from a caller. Even a caller without any
+        readable topic gets no error, because such a topic can be created later."""
         access, log_topics = caller.access, self._context.log_topics
         if not access.enforced:
             return []
         selected = Scope([pattern], log_topics, access, accepts_topic)
-        if any(map(selected.includes, self._routing.image.topics.values())):
-            return []
+        principal = principal_text(caller.principal)
+        if selected.topics(self._routing.image):
+            return selected.permission_warnings(self._routing.image, principal)
         await self._refresh()
         logs = Scope([LOG_TOPICS], log_topics, access)
-        hints = logs.hints(self._routing.image, principal_text(caller.principal))
+        hints = logs.hints(self._routing.image, principal)
+        if not hints:
+            return selected.permission_warnings(self._routing.image, principal)
         return [f"{hint.text} A query needs the permission READ on its topics." for hint in hints]
 
     async def _refresh(self) -> None:

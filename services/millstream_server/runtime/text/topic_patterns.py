@@ -6,6 +6,8 @@ from fnmatch import fnmatchcase
 
 #: The name by which a search selects all log topics.
 LOG_TOPICS = "@logs"
+#: The pattern by which a search selects all topics.
+ALL_TOPICS = "*"
 _LENGTH_MAX = 300
 _PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
 _RANGE = re.compile(r"(.)-(.)")

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security.acl_index import AclIndex, allows
+from millstream_metadata.security.log_topics import LOG_TOPICS_NAME
 from millstream_server.runtime.rpc.access import Operation
 
 _OPERATIONS = [
@@ -32,6 +33,12 @@ def allowed_permissions(
     """Return the operations that the ACLs allow a principal from a host."""
 
     def on(kind: int, name: str) -> pb.Permissions:
+        if kind == _TOPIC and name == LOG_TOPICS_NAME:
+            return _where(
+                lambda operation: allows(
+                    index.deciding_rule_for_all(principal, host, operation, name)
+                )
+            )
         return _where(
             lambda operation: allows(index.deciding_rule(principal, host, operation, kind, name))
         )

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security import acls, quotas, records
+from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import check_text, check_user_name
 from millstream_metadata.security.state import Acl, ScramCredential, SecurityState, Token
 from millstream_protocol.errors import Reason, ServiceError
@@ -125,7 +126,9 @@ def valid_acls(request: pb.CreateAclsRequest) -> list[Acl]:
     return sorted({acls.validated(records.acl_of(acl)) for acl in request.acls})
 
 
-def matching_acls(state: SecurityState, filters: Iterable[pb.Acl]) -> list[Acl]:
+def matching_acls(
+    state: SecurityState, filters: Iterable[pb.Acl], log_topics: ClusterLogTopics
+) -> list[Acl]:
     """Return the ACLs that match any of the filters. Raises ServiceError INVALID_REQUEST."""
     wanted = {
         acl_filter._replace(host=acl_filter.host and acls.checked_host(acl_filter.host))
@@ -137,7 +140,7 @@ def matching_acls(state: SecurityState, filters: Iterable[pb.Acl]) -> list[Acl]:
     return sorted(
         acl
         for acl in state.acls
-        if acl in wanted or any(acls.matches(acl_filter, acl) for acl_filter in partial)
+        if acl in wanted or any(acls.matches(acl_filter, acl, log_topics) for acl_filter in partial)
     )
 
 

@@ -113,8 +113,10 @@ class Guard:
 
     def _note(self, delta: Delta) -> None:
         if delta.security_changed:
-            self.authorizer.update(delta.image.security.acls)
             self.accounts.update(delta.image.security.quotas)
+        # The nodes' log topics determine what the ACLs for @logs cover.
+        if delta.security_changed or delta.changed_node_ids or delta.removed_nodes:
+            self.authorizer.update(delta.image)
             self._has_changed = True
 
     def _schedule(self) -> None:

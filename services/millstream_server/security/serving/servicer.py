@@ -9,6 +9,7 @@ from typing import Any
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security import acls, records
 from millstream_metadata.security.acl_index import allows
+from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
 from millstream_metadata.security.principals import principal_text
 from millstream_metadata.security.state import QuotaEntity, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
@@ -41,6 +42,11 @@ class SecurityServicer:
         self._plane = plane
         self._guard = guard
         self._clock = clock
+
+    @property
+    def log_topics(self) -> ClusterLogTopics:
+        """The topics to which the ACLs for ``@logs`` apply."""
+        return self._guard.authorizer.index.log_topics
 
     def register(self, table: CallTable) -> None:
         """Add the service to a table of calls."""
@@ -170,7 +176,9 @@ class SecurityServicer:
     ) -> pb.DeleteAclsResponse:
         """Delete the ACLs that match the filters."""
         state = await self._current_state()
-        found = await asyncio.to_thread(changes.matching_acls, state, request.filters)
+        found = await asyncio.to_thread(
+            changes.matching_acls, state, request.filters, self.log_topics
+        )
         deleted = list(map(records.acl_message, found))
         if deleted and not request.validate_only:
             await self._commit(ChangeSecurity(removed_acls=deleted), caller)
@@ -178,7 +186,7 @@ class SecurityServicer:
 
     async def list_acls(self, request: pb.ListAclsRequest, caller: Caller) -> pb.ListAclsResponse:
         """Return the ACLs that match a filter."""
-        found = changes.matching_acls(await self._newest_state(), [request.filter])
+        found = changes.matching_acls(await self._newest_state(), [request.filter], self.log_topics)
         return pb.ListAclsResponse(acls=map(records.acl_message, found))
 
     async def check_access(
@@ -191,15 +199,25 @@ class SecurityServicer:
         await self._newest_state()
         authorizer = self._guard.authorizer
         response = pb.CheckAccessResponse(authorization_mode=self._guard.config.authorization_mode)
-        rule = authorizer.index.deciding_rule(
-            request.principal, host, request.operation, request.resource_type, request.resource_name
-        )
+        question = request.principal, host, request.operation
+        kind, name = request.resource_type, request.resource_name
+        if kind == pb.ACL_RESOURCE_TYPE_TOPIC and name == LOG_TOPICS_NAME:
+            rule = authorizer.index.deciding_rule_for_all(*question, name)
+            missing = ", ".join(
+                pattern
+                for pattern in self.log_topics.patterns
+                if not allows(authorizer.index.deciding_rule_for_all(*question, pattern))
+            )
+            resource = f"these log topics: {missing}"
+        else:
+            rule = authorizer.index.deciding_rule(*question, kind, name)
+            resource = acls.resource_text(kind, name)
         if authorizer.is_super_user(request.principal):
             response.allowed, response.explanation = True, f"{request.principal} is a super user"
         elif rule is None:
             response.explanation = (
                 f"no ACL allows {request.principal} {acls.operation_name(request.operation)} on "
-                + acls.resource_text(request.resource_type, request.resource_name)
+                + resource
             )
         else:
             response.allowed = allows(rule)

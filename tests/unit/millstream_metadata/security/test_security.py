@@ -11,6 +11,7 @@ from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.security import acls, records
 from millstream_metadata.security.acl_index import AclIndex, allows
+from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.state import Acl, SecurityState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as command
@@ -23,11 +24,16 @@ ALLOW, DENY = pb.ACL_PERMISSION_ALLOW, pb.ACL_PERMISSION_DENY
 ALL, READ, WRITE = pb.ACL_OPERATION_ALL, pb.ACL_OPERATION_READ, pb.ACL_OPERATION_WRITE
 DESCRIBE = pb.ACL_OPERATION_DESCRIBE
 RULE = Acl("User:a", "*", TOPIC, "logs.", PREFIXED, WRITE, ALLOW)
+LOGS = ClusterLogTopics(("ab*", "c"))
 
 
 def random_acl(chance):
     name, pattern = chance.choice(
-        [("*", LITERAL), *((one, kind) for one in ("a", "ab", "b") for kind in (LITERAL, PREFIXED))]
+        [
+            ("*", LITERAL),
+            ("@logs", LITERAL),
+            *((one, kind) for one in ("a", "ab", "b") for kind in (LITERAL, PREFIXED)),
+        ]
     )
     return Acl(
         chance.choice(["User:a", "User:b", "User:*"]),
@@ -47,7 +53,7 @@ def by_definition(rules, operation, name):
         if rule.principal in ("User:a", "User:*")
         and rule.host in ("*", "10.0.0.1")
         and rule.resource_type == TOPIC
-        and acls.applies_to(rule, name)
+        and acls.applies_to(rule, name, LOGS)
     }
     allowing = {ALL, operation} | ({READ, WRITE} if operation == DESCRIBE else set())
     is_denied = bool(applying & {(DENY, ALL), (DENY, operation)})
@@ -66,7 +72,7 @@ def test_decisions_follow_the_definition_after_changes_and_a_snapshot(seed):
             acls=map(records.acl_message, added), removed_acls=map(records.acl_message, removed)
         )
         state = decode_image(encode_image(Image(security=records.changed(state, change)))).security
-        index = AclIndex(state.acls)
+        index = AclIndex(state.acls, LOGS)
         for operation in (READ, WRITE, DESCRIBE):
             for name in ("a", "ab", "abc", "b", "c"):
                 rule = index.deciding_rule("User:a", "10.0.0.1", operation, TOPIC, name)
@@ -80,7 +86,7 @@ def test_decisions_follow_the_definition_after_changes_and_a_snapshot(seed):
 def test_write_on_any_topic_allows_a_producer_id(denied, pattern, allowed):
     denial = RULE._replace(resource_name=denied, pattern_type=pattern, permission=DENY)
     operation = pb.ACL_OPERATION_IDEMPOTENT_WRITE
-    rule = AclIndex([RULE, denial]).deciding_rule("User:a", "::1", operation, CLUSTER, "")
+    rule = AclIndex([RULE, denial], LOGS).deciding_rule("User:a", "::1", operation, CLUSTER, "")
     assert allows(rule) is allowed
 
 
@@ -88,14 +94,14 @@ def test_write_on_any_topic_allows_a_producer_id(denied, pattern, allowed):
 def test_a_denial_on_the_cluster_leaves_a_writer_its_producer_id(denied):
     denial = Acl("User:a", "*", CLUSTER, acls.CLUSTER_NAME, LITERAL, denied, DENY)
     question = "User:a", "::1", pb.ACL_OPERATION_IDEMPOTENT_WRITE, CLUSTER, ""
-    assert AclIndex([RULE, denial]).deciding_rule(*question) == RULE
-    assert AclIndex([denial]).deciding_rule(*question) == denial
+    assert AclIndex([RULE, denial], LOGS).deciding_rule(*question) == RULE
+    assert AclIndex([denial], LOGS).deciding_rule(*question) == denial
 
 
 def test_create_on_the_cluster_allows_every_topic_that_is_not_denied():
     create = pb.ACL_OPERATION_CREATE
     on_cluster = Acl("User:a", "*", CLUSTER, acls.CLUSTER_NAME, LITERAL, create, ALLOW)
-    index = AclIndex([on_cluster, RULE._replace(operation=create, permission=DENY)])
+    index = AclIndex([on_cluster, RULE._replace(operation=create, permission=DENY)], LOGS)
     assert allows(index.deciding_rule("User:a", "::1", create, TOPIC, "orders"))
     assert not allows(index.deciding_rule("User:a", "::1", create, TOPIC, "logs.a"))
 

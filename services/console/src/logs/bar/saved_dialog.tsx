@@ -123,7 +123,7 @@ export function SavedDialog({ onClose }: { onClose: () => void }) {
             <ol className="scrolling saved-searches">{searches.map(entry)}</ol>
           ) : (
             <p className="muted">
-              There are no saved searches yet. Everyone who may read a search's topics can open it.
+              There are no saved searches yet. Colleagues who read the same topics can open yours.
             </p>
           )
         }

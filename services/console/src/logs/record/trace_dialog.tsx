@@ -27,14 +27,16 @@ async function findTrace(query: string, timeMs: number, signal: AbortSignal) {
   };
   const lines: Line[] = [];
   let [isCut, gaps] = [false, 0];
+  let warnings: string[] = [];
   for await (const response of search(request, { signal })) {
+    warnings = response.progress?.warnings ?? [];
     lines.push(...linesOf(response));
     [isCut, gaps] = [
       Boolean(response.progress?.limitReached),
       response.progress?.failures.length ?? 0,
     ];
   }
-  return { lines, isCut, gaps };
+  return { lines, isCut, gaps, warnings };
 }
 
 export function TraceDialog({
@@ -59,13 +61,18 @@ export function TraceDialog({
         The lines of all topics from {period(timeMs - MARGIN_MS, timeMs + MARGIN_MS)}, oldest first.
       </p>
       <Loaded query={query}>
-        {({ lines, isCut, gaps }) => (
+        {({ lines, isCut, gaps, warnings }) => (
           <>
             {gaps > 0 && (
               <Notice tone="warning">
                 Lines may be missing, because {counted(gaps, "partition")} could not be searched.
               </Notice>
             )}
+            {warnings.map((text) => (
+              <Notice key={text} tone="warning">
+                {escaped(text)}
+              </Notice>
+            ))}
             {isCut && (
               <Notice tone="warning">These are only the first {counted(LINES_MAX, "line")}.</Notice>
             )}

@@ -4,6 +4,7 @@ import { useEffect, useState } from "react";
 import { search } from "../../api/clients";
 import { useRoute } from "../../route";
 import { csvFile } from "../../text/csv";
+import { escaped } from "../../text/escapes";
 import { count, counted } from "../../text/numbers";
 import { iso } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
@@ -57,6 +58,7 @@ export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
       setStatus({ tone: "info", text: `Found ${counted(texts.length, "line")}…` });
       const gaps = response.progress?.failures.length;
       omission = gaps ? `${counted(gaps, "partition")} could not be searched.` : "";
+      for (const warning of response.progress?.warnings ?? []) omission += ` ${escaped(warning)}`;
       if (response.progress?.limitReached || characters > CHARACTERS_MAX) {
         omission += " There are older hits. To get all of them, use “Copy as command”.";
         if (characters > CHARACTERS_MAX) break;

@@ -210,7 +210,8 @@ export const ListSavedSearchesResponseSchema: GenMessage<ListSavedSearchesRespon
  * Manages saved searches. Every broker serves every call. Changes need metadata version 7, and fail with UNSUPPORTED before that.
  *
  * Only the owner of a search and administrators, who have ALTER on the cluster, may change it. It is also visible to callers who
- * may read every topic that it can select.
+ * may read every topic that it can select. A search of `*` is visible to readers of all log topics, and to callers who share a
+ * readable topic with its owner. A search of `@logs` is visible to callers who may read the log topics that its owner may read.
  *
  * @generated from service millstream.v1.SavedSearchService
  */

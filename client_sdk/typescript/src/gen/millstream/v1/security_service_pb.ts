@@ -635,7 +635,8 @@ export type Acl = Message<"millstream.v1.Acl"> & {
   resourceType: AclResourceType;
 
   /**
-   * The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`.
+   * The name of the resource, or a prefix. In a new ACL for the cluster, the default is `kafka-cluster`. From metadata version 10
+   * on, the LITERAL topic `@logs` stands for all log topics. A controller of version 0.4.0 accepts it, but it then applies to no topic.
    *
    * @generated from field: string resource_name = 4;
    */
@@ -838,7 +839,7 @@ export type CheckAccessRequest = Message<"millstream.v1.CheckAccessRequest"> & {
   resourceType: AclResourceType;
 
   /**
-   * The name of the resource. It is ignored for the cluster.
+   * The name of the resource. It is ignored for the cluster. The topic `@logs` asks about all possible log topics.
    *
    * @generated from field: string resource_name = 5;
    */

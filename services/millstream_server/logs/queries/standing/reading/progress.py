@@ -141,6 +141,9 @@ class Progress:
             series.reset()
         series.reader = series.reader or Reader(series.query, self._oldest_end_ms)
         series.problems = gaps
+        series.permission_warnings = selection.permission_warnings(
+            series.query.topics, series.access
+        )
         series.topic_warnings = retention_warnings(topics, series.query.window_ms)
         for partition in partitions:
             series.reader.coverage.include(partition)

@@ -34,11 +34,14 @@ class Series:
         #: The gaps of every window, such as a missing topic.
         self.problems: Sequence[Gap] = (_NOT_STARTED,)
         self.topic_warnings: list[str] = []
+        self.permission_warnings: list[str] = []
 
     @property
     def warnings(self) -> list[str]:
         """Sentences that explain why the query may not count the lines that its author meant."""
-        return [] if self.reader is None else self.reader.warnings() + self.topic_warnings
+        if self.reader is None:
+            return []
+        return self.reader.warnings() + self.topic_warnings + self.permission_warnings
 
     @property
     def rejection(self) -> str:
@@ -50,7 +53,9 @@ class Series:
 
     def shows_mistake(self, warning: str) -> bool:
         """True if a warning concerns the query, such as a misspelt field, and not some lines."""
-        return self.reader is not None and not self.reader.is_about_lines(warning)
+        if self.reader is None or warning in self.permission_warnings:
+            return False
+        return not self.reader.is_about_lines(warning)
 
     def window(self, end_ms: int) -> Window:
         """Return the window that ends at a multiple of the query's step."""

@@ -9,12 +9,16 @@ from millstream_server.logs.queries.standing.windows.model import Gap
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
 
+#: How a warning names the user with whose permissions a query reads.
+RULE_OWNER = "the rule's owner"
+
 
 class TopicSelection:
     """The topics of one image. Many queries have the same patterns, so each is matched once."""
 
     def __init__(self, image: Image, log_topics: LogTopics) -> None:
         self._image = image
+        self._log_topics = log_topics
         self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
 
     def select(self, entries: Sequence[str], access: Access) -> tuple[list[TopicState], list[Gap]]:
@@ -36,6 +40,13 @@ class TopicSelection:
             else:
                 topics[entry] = topic
         return list(topics.values()), gaps
+
+    def permission_warnings(self, entries: Sequence[str], access: Access) -> list[str]:
+        """Return a warning if the entries select topics that the query may not read."""
+        if not access.enforced:
+            return []
+        scope = Scope(entries, self._log_topics, access)
+        return scope.permission_warnings(self._image, RULE_OWNER)
 
 
 def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:

@@ -1,0 +1,59 @@
+"""What the console shows to users who may read only some of the logs."""
+
+import pytest
+from playwright.sync_api import expect
+
+from millstream.v1.broker_service_pb2 import PublishRequest
+from tests.console.pages import button, field, lines, link, messages, open_dialog, sign_in, visit
+from tests.security.secured import secured_cluster
+
+LEFT_OUT = "Some log topics are left out"
+SHOP = ("READ", "topic:logs.shop")
+
+pytestmark = pytest.mark.full
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    with secured_cluster(tmp_path_factory.mktemp("keys"), 1, {"console.enable": True}) as secured:
+        for topic in ("logs.shop", "logs.secret"):
+            secured.create_topic(topic)
+            record = {"value_text": f'{{"message": "from {topic}", "request_id": "7f3a"}}'}
+            secured.admin.broker.Publish(PublishRequest(topic=topic, records=[record]))
+        yield secured
+
+
+@pytest.fixture
+def cluster(secured):
+    return secured.cluster
+
+
+def test_the_lines_a_request_and_a_download_say_that_topics_are_left_out(page, secured):
+    visit(page, "logs")
+    sign_in(page, secured.token("ann", SHOP))
+    expect(messages(page)).to_have_text(["from logs.shop"])
+    expect(page.get_by_text(LEFT_OUT)).to_have_count(1)
+    lines(page).click()
+    expect(open_dialog(page, "Whole request")).to_contain_text(LEFT_OUT)
+    page.keyboard.press("Escape")
+    dialog = open_dialog(page, "Download")
+    with page.expect_download():
+        button(dialog, "Download").click()
+    expect(dialog).to_contain_text(f"Downloaded 1 line. {LEFT_OUT}")
+    assert "secret" not in page.content()
+
+
+def test_a_colleague_runs_a_search_from_the_default_view_on_their_own_topics(page, secured):
+    visit(page, "logs", q="request_id=7f3a")
+    sign_in(page, secured.token("author", SHOP))
+    dialog = open_dialog(page, "Saved searches")
+    field(dialog, "Save the current search as").fill("Our request")
+    button(dialog, "Save").click()
+    expect(dialog).to_be_hidden()
+    button(page, "Sign out").click()
+
+    visit(page, "logs", q="absent")
+    sign_in(page, secured.token("colleague", ("READ", "topic:@logs")))
+    link(open_dialog(page, "Saved searches"), "Our request").click()
+    expect(messages(page)).to_have_text(["from logs.secret", "from logs.shop"])
+    expect(page.get_by_text(LEFT_OUT)).to_have_count(0)
