@@ -33,7 +33,15 @@ FAILED, ILLEGAL_STATE = 58, 34
 
 
 @pytest.fixture(scope="module")
-def secured(tmp_path_factory):
+def held_login_limit():
+    """A slow machine would otherwise reach the time limit of a login."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(limits, "Limits", partial(limits.Limits, login_ms_max=1000 * HELD_S))
+        yield
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory, held_login_limit):
     config = {"kafka.max.connections": "20"}
     with secured_cluster(tmp_path_factory.mktemp("sasl"), config=config) as one:
         one.create_topic("logs")
@@ -237,7 +245,6 @@ def test_revoking_a_token_closes_its_connections(secured, wire):
 def test_a_large_frame_before_login_is_rejected_by_its_size_field(wire):
     """CVE-2022-34917."""
     wire.socket.sendall(struct.pack(">i", 64 * 1024))
-    wire.socket.settimeout(5)  # shorter than the time limit of a login
     assert wire.receive() is None
 
 
@@ -302,8 +309,8 @@ def test_a_raw_frame_of_one_byte_is_served_while_the_cluster_has_quotas(wire, ca
     assert "IndexError" not in caplog.text + "".join(capfd.readouterr())
 
 
+@pytest.mark.usefixtures("held_login_limit")
 def test_only_connections_without_a_login_are_closed_at_the_time_limit(tmp_path, monkeypatch):
-    monkeypatch.setattr(limits, "Limits", partial(limits.Limits, login_ms_max=1000 * HELD_S))
     time_limits = HeldTimers(monkeypatch)
     with secured_cluster(tmp_path) as secured, ExitStack() as stack:
         known = stack.enter_context(closing(Wire(secured)))
@@ -329,7 +336,7 @@ def test_a_connection_without_a_login_holds_little_memory(secured, monkeypatch, 
         message = "\0token\0\U0001f511".encode().ljust(frame_bytes - 14, b"x")
         sent = struct.pack(">ihhihi", frame_bytes, 36, 1, 1, 0, len(message)) + message
         sent *= 50
-        monkeypatch.setattr(Authenticator, "with_token", lambda *_: asyncio.sleep(TIMEOUT_S))
+        monkeypatch.setattr(Authenticator, "with_token", lambda *_: asyncio.sleep(HELD_S))
 
     def held_bytes():
         with closing(Wire(secured)) as probe:  # the node reads the other connections meanwhile

@@ -21,7 +21,9 @@ from millstream.transport.header_fields import FieldDecoder
 from millstream.transport.messages import prefix
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import broker_service_pb2_grpc
+from millstream_server.runtime.transport import pending_logins, server_connection, version_detector
 from millstream_server.security.authentication.authenticator import Authenticator
+from tests.fakes.held_timers import HELD_S
 from tests.fakes.raw_http2 import RawClient
 from tests.fakes.traced_memory import start_tracing
 from tests.programs import installed
@@ -63,6 +65,15 @@ def login(request, secured):
     return {"authorization": "Basic " + b64encode(f"app:{password}".encode()).decode()}, True
 
 
+@pytest.fixture
+def no_time_limits(monkeypatch):
+    """Tracing slows the node down, so a slow machine would reach the time limits of a login."""
+    monkeypatch.setattr(version_detector, "_FIRST_BYTES_S", HELD_S)
+    monkeypatch.setattr(server_connection, "_GREETING_S", HELD_S)
+    monkeypatch.setattr(pending_logins, "_LIFETIME_S", HELD_S)
+
+
+@pytest.mark.usefixtures("no_time_limits")
 @pytest.mark.parametrize("case", TRAFFIC)
 async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatch, case):
     """CVE-2022-34917 (a huge size), CVE-2026-27571 (a compression bomb), CVE-2023-44487 (rapid
@@ -73,7 +84,7 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
         if authorization is None:
             return await log_in(self, caller, None)
         logins.append(caller)
-        return await asyncio.sleep(TIMEOUT_S)
+        return await asyncio.sleep(HELD_S)
 
     async def settled_bytes():
         """Wait until the node's memory stops changing. It serves the pings of a probe meanwhile."""
@@ -92,11 +103,12 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
             assert connection.getresponse().status == 200
     monkeypatch.setattr(Authenticator, "log_in", log_in_slowly)
     async with AsyncExitStack() as stack:
+        start_tracing()
+        stack.callback(tracemalloc.stop)
         probe = await stack.enter_async_context(RawClient(port))
         probe.greet()
         clients = [await stack.enter_async_context(RawClient(port)) for _ in range(count)]
-        start_tracing()
-        stack.callback(tracemalloc.stop)
+        tracemalloc.clear_traces()
         for client in clients:
             client.writer.transport.pause_reading()
             with client.writer.get_extra_info("socket").dup() as endpoint, suppress(TimeoutError):
