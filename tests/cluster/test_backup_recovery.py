@@ -153,5 +153,6 @@ def test_a_separate_backup_follows_a_data_folder_that_was_rolled_back(tmp_path):
     for name in ("first", "second"):
         with running(tmp_path / name) as native:
             native.produce(topic, [Record(None, name.encode())])
-            assert run(native, "backup", folder) == 0
+            assert run(native, "backup", folder) == (name == "second")
+            assert run(native, "backup", folder, "--force") == 0
             assert restored(native, topic, folder) == [(0, name.encode())]

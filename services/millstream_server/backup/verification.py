@@ -6,11 +6,12 @@ from contextlib import contextmanager
 
 from msgspec import Struct, field
 
-from millstream.record import CorruptBatchError
+from millstream.record import BatchHeader, CorruptBatchError
 from millstream_server.archive.loader import decoding
 from millstream_server.archive.manifests.format import CorruptManifestError, ObjectRef, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.backup.divergence import is_seam
 from millstream_server.backup.format.chunks import verify_batches
 from millstream_server.backup.format.manifest import Chunk, Entry, offsets_of
 from millstream_server.backup.format.point import PartitionBackup, Point
@@ -45,6 +46,8 @@ class Verification(Struct):
     object_count: int = 0
     size_bytes: int = 0
     problems: list[Problem] = field(default_factory=list)
+    # The signs that two clusters have written to the backup.
+    mixtures: list[str] = field(default_factory=list)
 
 
 async def verify(
@@ -74,6 +77,7 @@ async def verify(
     verifier.result.problems.sort(
         key=lambda each: (each.folder.topic, each.folder.path, each.offsets.start)
     )
+    verifier.result.mixtures = sorted(verifier.seams())
     return verifier.result
 
 
@@ -90,6 +94,19 @@ class _Verifier:
         self._sizes = sizes
         self._offload = offload
         self._progress = progress
+        # The first and the last batches of the chunks, by the offset of that edge of the chunk.
+        self._first_batches: dict[tuple[PartitionFolder, int], BatchHeader] = {}
+        self._last_batches: dict[tuple[PartitionFolder, int], BatchHeader] = {}
+
+    def seams(self) -> Iterator[str]:
+        """Describe the places at which one cluster's records follow another's."""
+        for (folder, offset), last in self._last_batches.items():
+            first = self._first_batches.get((folder, offset))
+            if first is not None and is_seam(last, first):
+                yield (
+                    f"{folder.topic}:{folder.partition}: the record at offset {offset} was "
+                    "appended earlier than the one before it"
+                )
 
     async def entries(
         self, folder: PartitionFolder, backup: PartitionBackup
@@ -133,9 +150,11 @@ class _Verifier:
     async def _check_chunk(self, folder: PartitionFolder, chunk: Chunk, offload: Offload) -> None:
         frames = await self._loader.batches(folder, chunk, offload)
         try:
-            await offload(lambda: verify_batches(chunk, frames))
+            headers = await offload(lambda: verify_batches(chunk, frames))
         except CorruptBatchError as error:
             raise CorruptManifestError(str(error)) from None
+        self._first_batches[folder, chunk.base_offset] = headers[0]
+        self._last_batches[folder, chunk.end_offset] = headers[-1]
 
     @contextmanager
     def _checking(self, folder: PartitionFolder, ref: ObjectRef, offsets: range) -> Iterator[None]:

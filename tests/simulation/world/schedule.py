@@ -16,6 +16,7 @@ from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge
 from tests.simulation.world.administration import Operator
 from tests.simulation.world.archive.checks import ArchiveChecks
+from tests.simulation.world.backups.forcing import keep_forcing_backups
 from tests.simulation.world.backups.points import Points
 from tests.simulation.world.backups.restore import Restore
 from tests.simulation.world.backups.verdict import BackupVerdict
@@ -304,6 +305,8 @@ class _Schedule:
         self._settle()
         if self._plan.tiering:
             self._resume_archiving()
+        if self._plan.backup and self._invariants.excused:
+            keep_forcing_backups(self._world)
         if self._plan.programs:
             self._finish_transactions()
         self._until(self._injector.erasures.are_complete, _ERASURE_S, "erasure-stuck")

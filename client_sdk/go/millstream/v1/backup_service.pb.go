@@ -96,7 +96,11 @@ type BeginBackupRequest struct {
 	// True: only check the request.
 	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	// The keys of the continuous backup's missing and corrupt objects, whose records must be copied again.
-	LostKeys      []string `protobuf:"bytes,3,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
+	LostKeys []string `protobuf:"bytes,3,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
+	// True: the URL leads to another store than the archive, even if it equals `archive.url`.
+	IsSeparate bool `protobuf:"varint,4,opt,name=is_separate,json=isSeparate,proto3" json:"is_separate,omitempty"`
+	// True: the continuous backup discards the records that the logs have lost, instead of skipping their partitions.
+	Force         bool `protobuf:"varint,5,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +154,20 @@ func (x *BeginBackupRequest) GetLostKeys() []string {
 		return x.LostKeys
 	}
 	return nil
+}
+
+func (x *BeginBackupRequest) GetIsSeparate() bool {
+	if x != nil {
+		return x.IsSeparate
+	}
+	return false
+}
+
+func (x *BeginBackupRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // Where the backup is stored.
@@ -844,11 +862,14 @@ var File_millstream_v1_backup_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_backup_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"h\n" +
+	"\"millstream/v1/backup_service.proto\x12\rmillstream.v1\"\x9f\x01\n" +
 	"\x12BeginBackupRequest\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x1b\n" +
-	"\tlost_keys\x18\x03 \x03(\tR\blostKeys\"\xed\x01\n" +
+	"\tlost_keys\x18\x03 \x03(\tR\blostKeys\x12\x1f\n" +
+	"\vis_separate\x18\x04 \x01(\bR\n" +
+	"isSeparate\x12\x14\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\xed\x01\n" +
 	"\x13BeginBackupResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\tR\x04root\x12#\n" +

@@ -64,10 +64,16 @@ class BeginBackupRequest(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     LOST_KEYS_FIELD_NUMBER: _builtins.int
+    IS_SEPARATE_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """Its URL, to which no node connects. Empty, or `archive.url`: respond when the continuous backup has all earlier records."""
     validate_only: _builtins.bool
     """True: only check the request."""
+    is_separate: _builtins.bool
+    """True: the URL leads to another store than the archive, even if it equals `archive.url`."""
+    force: _builtins.bool
+    """True: the continuous backup discards the records that the logs have lost, instead of skipping their partitions."""
     @_builtins.property
     def lost_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The keys of the continuous backup's missing and corrupt objects, whose records must be copied again."""
@@ -78,10 +84,12 @@ class BeginBackupRequest(_message.Message):
         url: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
         lost_keys: _abc.Iterable[_builtins.str] | None = ...,
+        is_separate: _builtins.bool = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lost_keys", b"lost_keys", "url", b"url", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "is_separate", b"is_separate", "lost_keys", b"lost_keys", "url", b"url", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

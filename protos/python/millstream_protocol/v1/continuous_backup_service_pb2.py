@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n4millstream_server/v1/continuous_backup_service.proto\x12\x14millstream_server.v1\"\x82\x01\n\x15\x43opyPartitionsRequest\x12\x12\n\narchive_id\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_id\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63ut_ms\x18\x03 \x01(\x03\x12\x10\n\x08sequence\x18\x04 \x01(\x04\x12\x14\n\x0cretention_ms\x18\x05 \x01(\x04\x12\r\n\x05tasks\x18\x06 \x03(\x0c\")\n\x16\x43opyPartitionsResponse\x12\x0f\n\x07results\x18\x01 \x03(\x0c\"*\n\x15RunBackupRoundRequest\x12\x11\n\tlost_keys\x18\x01 \x03(\t\"\x18\n\x16RunBackupRoundResponse2\xf3\x01\n\x17\x43ontinuousBackupService\x12k\n\x0e\x43opyPartitions\x12+.millstream_server.v1.CopyPartitionsRequest\x1a,.millstream_server.v1.CopyPartitionsResponse\x12k\n\x0eRunBackupRound\x12+.millstream_server.v1.RunBackupRoundRequest\x1a,.millstream_server.v1.RunBackupRoundResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n4millstream_server/v1/continuous_backup_service.proto\x12\x14millstream_server.v1\"\x82\x01\n\x15\x43opyPartitionsRequest\x12\x12\n\narchive_id\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_id\x18\x02 \x01(\x0c\x12\x0e\n\x06\x63ut_ms\x18\x03 \x01(\x03\x12\x10\n\x08sequence\x18\x04 \x01(\x04\x12\x14\n\x0cretention_ms\x18\x05 \x01(\x04\x12\r\n\x05tasks\x18\x06 \x03(\x0c\")\n\x16\x43opyPartitionsResponse\x12\x0f\n\x07results\x18\x01 \x03(\x0c\"9\n\x15RunBackupRoundRequest\x12\x11\n\tlost_keys\x18\x01 \x03(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x18\n\x16RunBackupRoundResponse2\xf3\x01\n\x17\x43ontinuousBackupService\x12k\n\x0e\x43opyPartitions\x12+.millstream_server.v1.CopyPartitionsRequest\x1a,.millstream_server.v1.CopyPartitionsResponse\x12k\n\x0eRunBackupRound\x12+.millstream_server.v1.RunBackupRoundRequest\x1a,.millstream_server.v1.RunBackupRoundResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,9 +36,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COPYPARTITIONSRESPONSE']._serialized_start=211
   _globals['_COPYPARTITIONSRESPONSE']._serialized_end=252
   _globals['_RUNBACKUPROUNDREQUEST']._serialized_start=254
-  _globals['_RUNBACKUPROUNDREQUEST']._serialized_end=296
-  _globals['_RUNBACKUPROUNDRESPONSE']._serialized_start=298
-  _globals['_RUNBACKUPROUNDRESPONSE']._serialized_end=322
-  _globals['_CONTINUOUSBACKUPSERVICE']._serialized_start=325
-  _globals['_CONTINUOUSBACKUPSERVICE']._serialized_end=568
+  _globals['_RUNBACKUPROUNDREQUEST']._serialized_end=311
+  _globals['_RUNBACKUPROUNDRESPONSE']._serialized_start=313
+  _globals['_RUNBACKUPROUNDRESPONSE']._serialized_end=337
+  _globals['_CONTINUOUSBACKUPSERVICE']._serialized_start=340
+  _globals['_CONTINUOUSBACKUPSERVICE']._serialized_end=583
 # @@protoc_insertion_point(module_scope)

@@ -93,6 +93,9 @@ class RunBackupRoundRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     LOST_KEYS_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    force: _builtins.bool
+    """As in `BeginBackupRequest`."""
     @_builtins.property
     def lost_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The keys of missing and corrupt objects, whose records must be copied again."""
@@ -101,10 +104,11 @@ class RunBackupRoundRequest(_message.Message):
         self,
         *,
         lost_keys: _abc.Iterable[_builtins.str] | None = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lost_keys", b"lost_keys"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "lost_keys", b"lost_keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

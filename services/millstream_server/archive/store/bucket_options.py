@@ -78,6 +78,11 @@ def with_renewed_keys(
     return {name: value for name, value in config.items() if name not in _S3_KEYS} | keys
 
 
+def has_endpoint_variable(scheme: str, environment: Mapping[str, str]) -> bool:
+    """Return True if the environment chooses the server for URLs with this scheme."""
+    return bool(_first(environment, *_ENDPOINT_VARIABLES.get(scheme, ())))
+
+
 def secrets_in(values: Mapping[str, str]) -> list[str]:
     """Return the values of the variables and options that no message may contain."""
     return [value for name, value in values.items() if value and _SECRET_NAME.fullmatch(name)]

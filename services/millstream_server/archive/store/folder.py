@@ -7,6 +7,7 @@ cannot redirect the request to the disk below the mount point.
 
 import contextlib
 import errno
+import fcntl
 import os
 import posixpath
 import re
@@ -25,7 +26,8 @@ from millstream_server.runtime.system.interfaces import T
 from millstream_server.runtime.system.platform import sync_all
 from millstream_server.runtime.system.production import SystemFile
 
-# Files are written here and then renamed, so that no reader sees an incomplete object.
+# Files are written here and then renamed, so that no reader sees an incomplete object. The writer
+# locks its file, which shows that it is still running.
 STAGING_FOLDER = ".uploading"
 # The top-level folders that hold no objects: the staging folder, and those of file systems and
 # file servers (.snapshot, #recycle, @eaDir), which often only an administrator may list.
@@ -66,6 +68,11 @@ class FolderStore(ObjectStore):
         """See ``ObjectStore``."""
         self._readers.close()
         self._writers.close()
+
+    async def remove_unfinished(self) -> None:
+        """See ``ObjectStore``."""
+        async with self._request("delete", STAGING_FOLDER, is_counted=False):
+            await self._run(self._writers, _remove_unlocked)
 
     async def _write(self, key: str, source: Source) -> None:
         job = partial(_write, key, source, bool(self.marker_key))
@@ -188,6 +195,8 @@ def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None
     staged = f"{STAGING_FOLDER}/{secrets.token_hex(16)}"
     try:
         with _opened(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, root) as descriptor:
+            with contextlib.suppress(OSError):  # Some network file systems have no locks.
+                fcntl.flock(descriptor, fcntl.LOCK_EX)
             if removes_abandoned:
                 _remove_abandoned(os.fstat(descriptor).st_mtime, root)
             file, position = SystemFile(descriptor), 0
@@ -197,7 +206,7 @@ def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None
                 position += len(chunk)
             sync_all(descriptor)
             file.drop_cache()
-        _rename(staged, key, root)
+            _rename(staged, key, root)
     except BaseException:
         with contextlib.suppress(OSError):
             os.unlink(staged, dir_fd=root)
@@ -226,6 +235,25 @@ def _remove_abandoned(now_s: float, root: int) -> None:
         with contextlib.suppress(OSError):
             if os.stat(key, dir_fd=root).st_mtime < now_s - _ABANDONED_AFTER_S:
                 os.unlink(key, dir_fd=root)
+
+
+def _remove_unlocked(root: int) -> None:
+    """Remove the staged files whose writer has died. A new one is empty until it is locked."""
+    _, keys = _scan(STAGING_FOLDER, root)
+    for key in keys:
+        with contextlib.suppress(*_MISSING), _opened(key, os.O_RDONLY, root) as descriptor:
+            if os.fstat(descriptor).st_size and not _is_locked(descriptor):
+                os.unlink(key, dir_fd=root)
+    if keys:
+        _sync_folder(STAGING_FOLDER, root)
+
+
+def _is_locked(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return error.errno in (errno.EAGAIN, errno.EACCES)
+    return False
 
 
 def _scan(folder: str, root: int) -> tuple[list[str], list[str]]:

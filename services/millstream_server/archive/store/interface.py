@@ -155,6 +155,9 @@ class ObjectStore(ABC):
             failed |= {key: self._explain("delete", key, error) for key, error in errors.items()}
         return failed
 
+    async def remove_unfinished(self) -> None:  # noqa: B027 - most stores keep none
+        """Remove the data of writes whose process was killed, which no listing shows."""
+
     @abstractmethod
     async def close(self) -> None:
         """Release the store's threads. A request that hangs does not block this."""

@@ -40,13 +40,17 @@ def batches_in(framed: bytes) -> Iterator[tuple[bytes, BatchHeader]]:
         yield batch, parse_header(batch)
 
 
-def verify_batches(chunk: Chunk, framed: bytes) -> None:
-    """Raise CorruptBatchError unless intact batches cover exactly the offsets of a chunk."""
+def verify_batches(chunk: Chunk, framed: bytes) -> list[BatchHeader]:
+    """Return the headers of a chunk's batches. Raises CorruptBatchError unless intact batches cover
+    exactly its offsets."""
     offset = chunk.base_offset
+    headers = []
     for batch, header in batches_in(framed):
         verify_batch(batch, header)
         if header.base_offset != offset:
             raise CorruptBatchError(f"it lacks the batch at offset {offset}")
         offset = header.next_offset
+        headers.append(header)
     if offset != chunk.end_offset:
         raise CorruptBatchError(f"it ends at offset {offset} instead of {chunk.end_offset}")
+    return headers

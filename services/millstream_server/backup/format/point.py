@@ -19,6 +19,7 @@ from millstream_server.archive.manifests.format import (
     encode,
 )
 from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.storage.model.log_key import LogKey
 
 
 class PartitionBackup(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -65,6 +66,10 @@ class TopicBackup(Struct, frozen=True, kw_only=True):
         """Return the location of a partition's objects."""
         return PartitionFolder(root, self.name, bytes.fromhex(self.topic_id), partition)
 
+    def key(self, partition: int) -> LogKey:
+        """Return the key of a partition's log."""
+        return LogKey(bytes.fromhex(self.topic_id), partition)
+
 
 class Point(Document, frozen=True, kw_only=True):
     """Everything that a restore needs."""
@@ -81,6 +86,15 @@ class Point(Document, frozen=True, kw_only=True):
         for topic in self.topics:
             for backup in topic.partitions:
                 yield topic.folder(root, backup.partition), backup
+
+
+def backups_by_key(point: Point | None) -> dict[LogKey, PartitionBackup]:
+    """Return the manifests of a point, including those of deleted topics."""
+    return {
+        topic.key(backup.partition): backup
+        for topic in (point.topics if point else ())
+        for backup in topic.partitions
+    }
 
 
 def with_deleted_topics(

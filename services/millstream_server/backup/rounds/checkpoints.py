@@ -1,16 +1,15 @@
 """Stores the progress of a long round, so that another process can continue it.
 
 A checkpoint has the format of a point, but is never published. It is valid only while the point
-that it continues is the newest one, because until then none of its objects is garbage.
+that it continues is the newest one, because until then none of its objects is garbage. In place
+of metadata, it has the sequence number and the cut of that point, and the newest erasure's id.
 """
 
-from collections.abc import Iterable
 from random import Random
 
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.names import POINT, checkpoints_folder, new_stem
 from millstream_server.backup.format.point import (
-    PartitionBackup,
     Point,
     TopicBackup,
     encode_point,
@@ -18,6 +17,7 @@ from millstream_server.backup.format.point import (
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import read_point_at
+from millstream_server.backup.rounds.progress import Checkpoint
 from millstream_server.backup.verification import verify
 from millstream_server.storage.model.log_key import LogKey
 
@@ -36,33 +36,35 @@ class Checkpoints:
         self._continues = f"{previous.sequence} {previous.cut_ms}".encode() if previous else b""
         self._keys: list[str] = []
 
-    async def load(self) -> dict[LogKey, PartitionBackup]:
+    async def load(self) -> Checkpoint:
         """Return the manifests in the newest checkpoint that still have all their objects."""
         listing = self._store.objects(checkpoints_folder(self._root))
         found = sorted([(each.modified_ms, each.key) async for each in listing])
         self._keys = [key for _, key in found if is_collectable(key, self._sequence)]
         point = await self._read(self._keys[-1]) if self._keys else None
-        if point is None or point.metadata != self._continues:
-            return {}
+        continues, _, erasure_id = (point.metadata if point else b"").partition(b"/")
+        if point is None or continues != self._continues:
+            return Checkpoint(b"", {})
         problems = (await verify(self._loader, self._root, point, None)).problems
         incomplete = {problem.folder for problem in problems}
-        return {
+        backups = {
             LogKey(folder.topic_id, folder.partition): backup
             for folder, backup in point.partitions(self._root)
             if folder not in incomplete
         }
+        return Checkpoint(erasure_id, backups)
 
-    async def save(self, backups: Iterable[tuple[LogKey, PartitionBackup]]) -> None:
+    async def save(self, checkpoint: Checkpoint) -> None:
         """Replace the checkpoint."""
         topics = tuple(
             TopicBackup(name="", topic_id=key.topic_id.hex(), partitions=(backup,))
-            for key, backup in backups
+            for key, backup in checkpoint.backups.items()
         )
         point = Point(
             cluster_id="",
             sequence=self._sequence,
             cut_ms=0,
-            metadata=self._continues,
+            metadata=self._continues + b"/" + checkpoint.erasure_id,
             topics=topics,
         )
         key = f"{checkpoints_folder(self._root)}/{new_stem(self._sequence, self._random)}{POINT}"

@@ -49,6 +49,10 @@ class Cut(Struct, frozen=True, kw_only=True):
     erasure: int
     metadata: bytes
     topics: tuple[CutTopic, ...]
+    # The ids of all erasures, oldest first. None: the broker has version 0.4.0.
+    erasure_ids: tuple[bytes, ...] | None = None
+    # The ids of all deleted topics. None: the broker does not know all of them.
+    former_topic_ids: tuple[bytes, ...] | None = None
 
     def partitions(self) -> dict[LogKey, tuple[str, CutPartition]]:
         """Return all partitions, with the names of their topics."""

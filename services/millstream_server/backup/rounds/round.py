@@ -1,7 +1,7 @@
 """Takes a cut, has its partitions copied, and assembles the next backup point."""
 
 import asyncio
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple, Protocol
@@ -10,16 +10,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.copying.plan import CopyPlan
-from millstream_server.backup.format.point import (
-    PartitionBackup,
-    Point,
-    TopicBackup,
-    with_deleted_topics,
-)
+from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.rounds.assembly import LostObjects, PointAssembly
 from millstream_server.backup.rounds.checkpoints import Checkpoints
-from millstream_server.backup.rounds.cut import CUT_EXPIRY_S, Cut, CutPartition
+from millstream_server.backup.rounds.cut import CUT_EXPIRY_S, Cut
+from millstream_server.backup.rounds.progress import RoundProgress
 from millstream_server.storage.model.log_key import LogKey
 
 # A final cut delays sealing and compaction, so larger backlogs are copied before it.
@@ -53,6 +49,10 @@ class CopyTask(Struct, frozen=True):
     # As in ``CopyPlan``.
     lost: tuple[str, ...] = ()
     is_deleted: bool = False
+    # The progress of an interrupted round, which replaces ``previous`` if it agrees with the log.
+    checkpointed: PartitionBackup | None = None
+    # True if the continuous backup may discard records that the log has lost.
+    force: bool = False
 
     def plan(self, common: CopyPlan) -> CopyPlan:
         """Return the plan for this partition."""
@@ -90,38 +90,26 @@ class Round:
         self._cuts = cuts
         self._copy = copy
         self._previous = previous
-        self._previous_ms = previous.cut_ms if previous else 0
         self._sequence = sequence
         self._retention_ms = retention_ms
-        self._committed = {
-            _key(topic, backup): backup
-            for topic in (previous.topics if previous else ())
-            for backup in topic.partitions
-        }
-        # Each attempt continues from the manifests of the earlier ones.
-        self._newest = dict(self._committed)
         self._checkpoints = checkpoints
-        # The names of missing and corrupt objects, by their folder below the root.
-        self._lost: defaultdict[str, list[str]] = defaultdict(list)
-        # The highest offsets at which the copies of several steps have failed.
-        self._failed_at: dict[LogKey, int] = {}
+        self._progress = RoundProgress(previous)
+        self._lost = LostObjects()
 
     async def run(self, lost_keys: Iterable[str] = ()) -> RoundResult:
         """Return the next point, in which the objects with ``lost_keys`` are replaced. Raises
         StoreError, and ServiceError if no consistent point can be taken."""
-        self._lost.clear()
-        for key in lost_keys:
-            path, _, name = key.rpartition("/")
-            self._lost[path[path.rfind("/data/") :]].append(name)
-        if self._checkpoints and self._newest == self._committed:
-            self._newest |= await self._checkpoints.load()
+        self._lost = LostObjects(lost_keys)
+        if self._checkpoints and self._progress.is_untouched:
+            self._progress.resume(await self._checkpoints.load())
         pauses = deque(_PAUSES_S)
         while True:
-            failed_at = dict(self._failed_at)
+            failed_offsets = self._progress.failed_offsets
             try:
                 return await self._attempt(is_last=not pauses)
             except ServiceError as error:
-                if self._failed_at != failed_at:  # A long copy may meet any number of failovers.
+                # A long copy may meet any number of failovers.
+                if self._progress.failed_offsets > failed_offsets:
                     pauses = deque(_PAUSES_S)
                 if error.reason in _FINAL or not pauses:
                     raise
@@ -132,130 +120,75 @@ class Round:
             await self._copy_logs(cut)
         async with self._cut(is_final=True) as cut:
             problems = await self._copy_logs(cut)
-        partitions, named = cut.partitions(), {}
+        self._progress.check_skippable(cut, problems, is_last=is_last)
+        partitions = cut.partitions()
+        named = {}
         for key, problem in problems.items():
-            topic, partition = partitions[key]
+            topic, _ = partitions[key]
             named[topic, key.partition] = problem
-            # A point without the partition turns its uncommitted copy into garbage.
-            has_progress = self._newest.get(key) != self._committed.get(key)
-            if (partition.leader_id is not None or has_progress) and not is_last:
-                raise ServiceError(Reason.UNAVAILABLE, problem)
-            if partition.may_have_commits_since(self._previous_ms):
-                raise ServiceError(
-                    Reason.UNAVAILABLE,
-                    f"a backup without partition {key.partition} of {topic} could split a "
-                    f"transaction, but that partition cannot be copied: {problem}",
-                )
-        backups = {
-            key: replace(self._newest[key], stale_since_ms=None)
-            for key in partitions
-            if key not in problems
-        }
-        return RoundResult(await self._point(cut, backups), cut, named)
+        copied = self._progress.copied(key for key in partitions if key not in problems)
+        return RoundResult(await self._point(cut, copied), cut, named)
 
     async def _copy_logs(self, cut: Cut) -> dict[LogKey, str]:
         """Return the problems of the partitions that were not copied."""
+        progress = self._progress
+        progress.note_cut(cut)
         partitions = cut.partitions()
         problems = {key: each.problem for key, (_, each) in partitions.items() if each.problem}
         waiting = deque(
             key
             for key, (_, each) in partitions.items()
-            if key not in problems and (cut.is_final or self._backlog(key, each) >= _BACKLOG_BYTES)
+            if key not in problems
+            and (cut.is_final or progress.backlog_bytes(key, each) >= _BACKLOG_BYTES)
         )
         ends: dict[LogKey, int] = {}
         while waiting:
-            tasks, size_bytes = [], 0
+            tasks = []
+            size_bytes = 0
             while waiting and size_bytes < _STEPS_PER_CHECKPOINT * _STEP_BYTES:
-                topic, partition = partitions[key := waiting.popleft()]
-                size_bytes += min(self._backlog(key, partition), _STEP_BYTES)
-                known = self._newest.get(key)
-                tasks.append(CopyTask(key, topic, known, partition.leader_id, self._lost_in(key)))
+                key = waiting.popleft()
+                topic, partition = partitions[key]
+                size_bytes += min(progress.backlog_bytes(key, partition), _STEP_BYTES)
+                tasks.append(self._task(key, topic, partition.leader_id))
             for key, result in (await self._copy(cut, tasks)).items():
                 if isinstance(result, str):
                     problems[key] = result
                     continue
-                self._newest[key] = result
+                progress.note_copy(key, result)
                 if result.is_partial and result.end_offset <= ends.get(key, 0):
                     problems[key] = "its leader changed during the copy"
                 elif result.is_partial:
                     ends[key] = result.end_offset
                     waiting.append(key)
             if self._checkpoints and size_bytes >= _BACKLOG_BYTES:
-                await self._checkpoints.save(
-                    item for item in self._newest.items() if item[1] != self._committed.get(item[0])
-                )
-        self._retry_if_advanced({key: ends[key] for key in problems if key in ends}, problems)
+                await self._checkpoints.save(progress.checkpoint())
+        advanced = progress.note_failures({key: ends[key] for key in problems if key in ends})
+        if advanced:
+            raise ServiceError(Reason.UNAVAILABLE, problems[advanced[0]])
         return problems
 
-    def _retry_if_advanced(
-        self, ends: Mapping[LogKey, int], problems: Mapping[LogKey, str]
-    ) -> None:
-        """Fail the attempt if a copy failed at a higher offset than ever before."""
-        if advanced := {key: end for key, end in ends.items() if end > self._failed_at.get(key, 0)}:
-            self._failed_at |= advanced
-            raise ServiceError(Reason.UNAVAILABLE, problems[next(iter(advanced))])
-
-    def _backlog(self, key: LogKey, partition: CutPartition) -> int:
-        known = self._newest.get(key)
-        return (
-            max(0, partition.end_offset - (known.end_offset if known else 0))
-            * partition.record_bytes
+    def _task(self, key: LogKey, topic: str, leader_id: int | None) -> CopyTask:
+        return CopyTask(
+            key,
+            topic,
+            self._progress.newest(key),
+            leader_id,
+            lost=self._lost.names_in(key),
+            checkpointed=self._progress.checkpointed(key),
         )
 
-    def _lost_in(self, key: LogKey) -> tuple[str, ...]:
-        return tuple(self._lost.get(PartitionFolder("", "", *key).path, ()))
-
-    async def _point(self, cut: Cut, backups: dict[LogKey, PartitionBackup]) -> Point:
-        """Add the previous point's manifests of unavailable partitions and deleted topics."""
-        known = self._committed | backups
-        existing = [
-            TopicBackup(
-                name=topic.name,
-                topic_id=topic.topic_id.hex(),
-                settings=topic.settings,
-                partitions=tuple(
-                    known[key]
-                    for number in range(len(topic.partitions))
-                    if (key := LogKey(topic.topic_id, number)) in known
-                ),
-            )
-            for topic in cut.topics
+    async def _point(self, cut: Cut, copied: Mapping[LogKey, PartitionBackup]) -> Point:
+        assembly = PointAssembly(self._previous, cut, copied, self._lost, self._retention_ms)
+        tasks = [
+            CopyTask(each.key, each.topic, each.backup, None, each.lost, each.is_deleted)
+            for each in assembly.carried
         ]
-        topics = with_deleted_topics(self._previous, existing, cut.cut_ms, self._retention_ms)
-        tasks = []
-        for topic in topics:
-            is_deleted = topic.deleted_ms is not None
-            for backup in topic.partitions:
-                key = _key(topic, backup)
-                # An unavailable partition is repaired when its log can be read again.
-                lost = self._lost_in(key) if is_deleted else ()
-                if backup.manifest.name in lost:
-                    del known[key]
-                elif key not in backups:
-                    tasks.append(CopyTask(key, topic.name, backup, None, lost, is_deleted))
-        existing_ids = {topic.topic_id for topic in cut.topics}
-        for key, result in (await self._copy(cut, tasks) if tasks else {}).items():
+        results = await self._copy(cut, tasks) if tasks else {}
+        for key, result in results.items():
             if isinstance(result, str):
                 raise ServiceError(Reason.UNAVAILABLE, result)
-            since_ms = known[key].stale_since_ms or self._previous_ms
-            known[key] = replace(
-                result, stale_since_ms=since_ms if key.topic_id in existing_ids else None
-            )
-        return Point(
-            cluster_id=cut.cluster_id,
-            sequence=self._sequence,
-            cut_ms=cut.cut_ms,
-            metadata=cut.metadata,
-            topics=tuple(
-                replace(
-                    topic,
-                    partitions=tuple(
-                        filter(None, (known.get(_key(topic, old)) for old in topic.partitions))
-                    ),
-                )
-                for topic in topics
-            ),
-        )
+            assembly.update(key, result)
+        return assembly.point(self._sequence)
 
     @asynccontextmanager
     async def _cut(self, *, is_final: bool) -> AsyncIterator[Cut]:
@@ -273,7 +206,3 @@ class Round:
             await asyncio.sleep(CUT_EXPIRY_S / 6)
             with suppress(ServiceError):  # If the cut expires, reading its logs fails.
                 await self._cuts.renew(cut.cut_id, release=False)
-
-
-def _key(topic: TopicBackup, backup: PartitionBackup) -> LogKey:
-    return LogKey(bytes.fromhex(topic.topic_id), backup.partition)

@@ -31,10 +31,22 @@ class BackupClient:
         self._client = client
 
     async def begin(
-        self, url: str, *, validate_only: bool = False, lost_keys: Sequence[str] = ()
+        self,
+        url: str,
+        *,
+        validate_only: bool = False,
+        lost_keys: Sequence[str] = (),
+        is_separate: bool = False,
+        force: bool = False,
     ) -> pb.BeginBackupResponse:
         """Begin a separate backup, or wait for a round of the continuous one."""
-        request = pb.BeginBackupRequest(url=url, validate_only=validate_only, lost_keys=lost_keys)
+        request = pb.BeginBackupRequest(
+            url=url,
+            validate_only=validate_only,
+            lost_keys=lost_keys,
+            is_separate=is_separate,
+            force=force,
+        )
         response: pb.BeginBackupResponse = await self._call(request, timeout_ms=LONG_CALL_MS)
         return response
 

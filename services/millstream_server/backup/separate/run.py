@@ -1,31 +1,33 @@
 """One run of ``millstream backup URL``."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from random import Random
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import structlog
 
 from millstream.record import CorruptBatchError
 from millstream.v1 import backup_service_pb2 as pb
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.copying.copier import Copier, Rewrite
 from millstream_server.backup.copying.plan import CopyPlan
+from millstream_server.backup.format.names import published_folder
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.garbage import delete_all, find_garbage
 from millstream_server.backup.loader import BackupLoader
-from millstream_server.backup.points import publish_point, write_point
+from millstream_server.backup.points import publish_point, read_published, write_point
 from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Round
 from millstream_server.backup.separate.client import BackupClient
+from millstream_server.backup.separate.guard import DivergedBackupError, DivergenceGuard
 from millstream_server.backup.separate.remote_log import RemoteLog
-from millstream_server.backup.separate.rollbacks import has_diverged
 from millstream_server.backup.separate.tickets import Ticket
 from millstream_server.backup.verification import Problem, verify
 from millstream_server.erasure.offsets import Erasure
@@ -33,6 +35,10 @@ from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
 _CONCURRENT_PARTITIONS = 6
+# A run begins again whenever another one has published a point meanwhile.
+_ATTEMPTS = 8
+_FIRST_PAUSE_S = 0.05
+_Item = TypeVar("_Item")
 
 
 class Outcome(NamedTuple):
@@ -42,6 +48,10 @@ class Outcome(NamedTuple):
     problems: Mapping[tuple[str, int], str]
     # The missing and corrupt objects of the previous point.
     lost: Sequence[Problem]
+    # The topics and partitions that had records which the cluster lacks.
+    discarded: Sequence[str]
+    # True if older objects may still have the records of an erasure.
+    has_erased_records: bool
 
 
 class SeparateBackup:
@@ -54,7 +64,11 @@ class SeparateBackup:
         store: ObjectStore,
         random: Random,
         rewrite: Rewrite,
+        *,
+        force: bool = False,
     ) -> None:
+        """With ``force``, the backup discards the records that the cluster lacks."""
+        self._force = force
         self._client = client
         self._destination = destination
         self._root = destination.root
@@ -62,79 +76,138 @@ class SeparateBackup:
         self._random = random
         self._loader = BackupLoader(store)
         self._copier = Copier(self._loader, asyncio.to_thread, random, rewrite)
+        self._comparison = LogComparison(self._loader, asyncio.to_thread)
         self._ticket = Ticket(store, destination.root, random)
+        self._guard = self._guard_of([])
         self._erasures: Sequence[Erasure] = ()
-        # True if the cluster has a record of the previous point, so that it was not rolled back.
-        self._is_known = False
-        self._copied: set[LogKey] = set()
 
     async def run(self, corrupt: Sequence[Problem] = ()) -> Outcome:
         """Publish a new point without missing or ``corrupt`` objects, and delete the garbage.
-        Raises ServiceError and StoreError."""
-        store, ticket = self._store, self._ticket
-        previous = await ticket.take()
+        Raises DivergedBackupError, ServiceError and StoreError."""
+        for number in range(_ATTEMPTS):
+            outcome = await self._attempt(corrupt)
+            if outcome is not None:
+                return outcome
+            # Two runs that see each other's points both begin again, and must not meet again.
+            await asyncio.sleep(self._random.uniform(0, _FIRST_PAUSE_S * 2**number))
+        raise ServiceError(Reason.UNAVAILABLE, "other runs keep replacing the backup at this URL")
+
+    async def _attempt(self, corrupt: Sequence[Problem]) -> Outcome | None:
+        """Return None if a rival has appeared. The ticket then stays, like that of a killed run."""
+        previous = await self._ticket.take()
+        try:
+            await self._check_published(previous)
+        except DivergedBackupError:
+            await self._ticket.withdraw()
+            raise
         lost = {problem.key: problem for problem in corrupt}
         if previous:
-            self._is_known = previous.cut_ms == self._destination.cut_ms
             listed = await verify(self._loader, self._root, previous, None)
             lost |= {problem.key: problem for problem in listed.problems}
-        work = Round(
-            self._client,
-            self._copy,
-            previous,
-            sequence=ticket.sequence,
-            retention_ms=self._destination.retention_ms,
-            checkpoints=Checkpoints(
-                self._loader, self._root, previous, ticket.sequence, self._random
-            ),
-        )
         try:
-            point, cut, problems = await work.run(lost)
+            point, cut, problems = await self._round_after(previous).run(lost)
         except StoreError:
-            if (later := await ticket.later_point()) is None:
-                raise
-            return await self._yield_to(later, corrupt)
-        if later := await ticket.later_point():
-            return await self._yield_to(later, corrupt)
-        ref = await write_point(store, self._root, point, self._random)
-        await publish_point(store, self._root, ref, point)
+            if await self._ticket.has_rival():
+                return None
+            raise
+        if not await self._publish(point):
+            return None
         # A restore may still be reading the previous point. But erased records must go at once.
         if previous and any(old.erasure < cut.erasure for _, old in previous.partitions("")):
             previous = None
-        is_clean = await self._collect(previous) == point
+        is_clean = await self._collect(point, previous)
         # The reported age of a backup keeps growing while it misses a partition.
         complete_ms = 0 if problems else cut.cut_ms
         await self._client.finish(
             self._destination.url, complete_ms, cut.erasure if is_clean else 0
         )
-        return Outcome(point, problems, list(lost.values()))
+        return Outcome(
+            point,
+            problems,
+            lost=list(lost.values()),
+            discarded=sorted(self._guard.discarded),
+            has_erased_records=bool(cut.erasure) and not is_clean,
+        )
 
-    async def _yield_to(self, later: Point, corrupt: Sequence[Problem]) -> Outcome:
-        await self._collect(None)
-        return Outcome(later, {}, corrupt)
+    def _round_after(self, previous: Point | None) -> Round:
+        sequence = self._ticket.sequence
+        return Round(
+            self._client,
+            self._copy,
+            previous,
+            sequence=sequence,
+            retention_ms=self._destination.retention_ms,
+            checkpoints=Checkpoints(self._loader, self._root, previous, sequence, self._random),
+        )
 
-    async def _collect(self, kept: Point | None) -> Point | None:
-        """Delete what neither the newest point nor ``kept`` needs, and return the newest point.
-        Returns None if this is left to a concurrent run."""
-        if (newest := await self._ticket.release()) is None:
-            return None
-        garbage = None
-        if kept is not None:
-            with suppress(StoreError):  # A point that has lost a manifest is not worth keeping.
-                garbage = await find_garbage(self._loader, self._root, [newest, kept])
+    def _guard_of(self, published: Sequence[Point]) -> DivergenceGuard:
+        recorded_ms = self._destination.cut_ms
+        return DivergenceGuard(self._comparison, published, recorded_ms, force=self._force)
+
+    async def _check_published(self, previous: Point | None) -> None:
+        """Reject another cluster's points before the first upload. The copies check the logs that
+        cannot be read yet."""
+        earlier = []
+        for name in self._ticket.earlier_names[:-1]:
+            try:
+                earlier.append(await read_published(self._store, self._root, name))
+            except StoreError as error:
+                if error.cause not in LOST:
+                    raise
+        self._guard = self._guard_of([*earlier, previous] if previous else [])
+        if self._guard.has_unrecorded_points:
+            with suppress(ServiceError):
+                cut = await self._client.take(is_final=False)
+                try:
+                    await self._check_cluster(cut)
+                finally:
+                    await self._client.renew(cut.cut_id, release=True)
+
+    async def _check_cluster(self, cut: Cut) -> None:
+        self._guard.check_cut(cut)
+        partitions = cut.partitions()
+
+        async def check(key: LogKey) -> None:
+            topic, partition = partitions[key]
+            if partition.leader_id is not None and not partition.problem:
+                with suppress(ServiceError, CorruptBatchError):
+                    log = await RemoteLog.open(self._client, partition.leader_id, cut.cut_id, key)
+                    await self._guard.check_log(PartitionFolder(self._root, topic, *key), log)
+
+        await _for_each(partitions, check)
+
+    async def _publish(self, point: Point) -> bool:
+        """Return False, and leave the point unpublished, if it has a rival."""
+        if await self._ticket.has_rival():
+            return False
+        ref = await write_point(self._store, self._root, point, self._random)
+        await publish_point(self._store, self._root, ref, point)
+        if await self._ticket.has_rival(ref.name):
+            await delete_all(self._store, [f"{published_folder(self._root)}/{ref.name}"])
+            return False
+        return True
+
+    async def _collect(self, point: Point, kept: Point | None) -> bool:
+        """Delete what neither point needs. Return False if that is left to a later run."""
+        if await self._ticket.release() != point:
+            return False
         try:
-            if garbage is None:
-                garbage = await find_garbage(self._loader, self._root, [newest])
-        except StoreError:
-            if await self._ticket.later_point() is None:
+            live = [point, kept] if kept else [point]
+            garbage = await find_garbage(self._loader, self._root, live)
+        except StoreError as error:
+            if error.cause not in LOST:
                 raise
-            return None
+            # The objects of a lost manifest stay for one more run, so that an operator who has
+            # another copy of the manifest can still use them.
+            return False
         await delete_all(self._store, garbage)
-        return newest
+        await self._store.remove_unfinished()
+        return True
 
     async def _copy(
         self, cut: Cut, tasks: Sequence[CopyTask]
     ) -> dict[LogKey, PartitionBackup | str]:
+        self._guard.check_cut(cut)
         if len(self._erasures) < cut.erasure:
             self._erasures = await self._client.erasures(cut.erasure)
         plan = CopyPlan(
@@ -143,28 +216,26 @@ class SeparateBackup:
             retention_ms=self._destination.retention_ms,
             erasures=self._erasures,
         )
-        results, waiting = {}, iter(tasks)
+        results = {}
 
-        async def work() -> None:
-            for task in waiting:
-                results[task.key] = await self._copy_partition(cut, task, plan)
+        async def copy(task: CopyTask) -> None:
+            results[task.key] = await self._copy_partition(cut, task, plan)
 
-        try:
-            async with asyncio.TaskGroup() as workers:
-                for _ in range(_CONCURRENT_PARTITIONS):
-                    workers.create_task(work())
-        except ExceptionGroup as errors:
-            raise errors.exceptions[0] from None
+        await _for_each(tasks, copy)
         return results
 
     async def _copy_partition(
         self, cut: Cut, task: CopyTask, plan: CopyPlan
     ) -> PartitionBackup | str:
-        folder, source = PartitionFolder(self._root, task.topic, *task.key), None
+        folder = PartitionFolder(self._root, task.topic, *task.key)
+        previous = task.previous
+        source = None
         try:
             if task.leader_id is not None:
                 source = await RemoteLog.open(self._client, task.leader_id, cut.cut_id, task.key)
-            previous = await self._previous_of(task, source) if source else task.previous
+                await self._guard.check_log(folder, source)
+                resumed = await self._comparison.resumable(folder, task.checkpointed, source)
+                previous = resumed or self._guard.starting_point(task.key, task.previous)
             backup = await self._copier.copy(folder, previous, source, task.plan(plan))
         except ServiceError as error:
             return error.message
@@ -178,16 +249,20 @@ class SeparateBackup:
                 topic=task.topic,
                 partition=task.key.partition,
             )
-        self._copied.add(task.key)
         return backup
 
-    async def _previous_of(self, task: CopyTask, source: RemoteLog) -> PartitionBackup | None:
-        is_trusted = self._is_known or task.key in self._copied
-        if is_trusted or not task.previous or not await has_diverged(task.previous, source):
-            return task.previous
-        _log.warning(
-            "the log may have been rolled back, so it is copied again",
-            topic=task.topic,
-            partition=task.key.partition,
-        )
-        return None
+
+async def _for_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[None]]) -> None:
+    """Work on a few items at a time, and raise the first failure."""
+    waiting = iter(items)
+
+    async def work_on_waiting() -> None:
+        for item in waiting:
+            await work(item)
+
+    try:
+        async with asyncio.TaskGroup() as workers:
+            for _ in range(_CONCURRENT_PARTITIONS):
+                workers.create_task(work_on_waiting())
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None

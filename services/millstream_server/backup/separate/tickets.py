@@ -3,6 +3,10 @@
 A run stores a *ticket* with a new sequence number before it reads the newest point, and removes the
 ticket after it has published its own. Garbage is deleted only while no ticket could still become
 the newest point. The ticket of a killed run blocks nothing, because the next run has a higher one.
+
+A point that appears during a run is a *rival*, which a clone of the cluster may have written. The
+run then begins again. Each run looks for rivals once more after it has published its point, so at
+most one of two rivals succeeds.
 """
 
 from random import Random
@@ -24,30 +28,39 @@ class Ticket:
         self._random = random
         self._folder = f"{root}/backups/tickets"
         self._key = ""
+        #: The names of the points that were published before this run, oldest first.
+        self.earlier_names: list[str] = []
         #: The sequence number of this run's point.
         self.sequence = 0
 
     async def take(self) -> Point | None:
         """Store the ticket, and return the point that this run continues."""
         while True:
-            names = [*await self._tickets(), *await published_names(self._store, self._root)]
-            self.sequence = 1 + max(map(_sequence, names), default=0)
+            names = await published_names(self._store, self._root)
+            if not names:  # Objects without a point are garbage only below this run's number.
+                names = [listed.key async for listed in self._store.objects(self._root)]
+            self.sequence = 1 + max(map(_sequence, [*names, *await self._tickets()]), default=0)
             self._key = f"{self._folder}/{new_stem(self.sequence, self._random)}.ticket"
             await self._store.put(self._key, b"\n")
+            self.earlier_names = await published_names(self._store, self._root)
             previous = await newest_point(self._store, self._root)
             if previous is None or previous.sequence < self.sequence:
                 return previous
-            await delete_all(self._store, [self._key])
+            await self.withdraw()
 
-    async def later_point(self) -> Point | None:
-        """Return the point of a run that began after this one. It has all records that this run
-        must back up, and this run's objects may have been deleted."""
-        point = await newest_point(self._store, self._root)
-        return point if point is not None and point.sequence > self.sequence else None
+    async def has_rival(self, own_name: str = "") -> bool:
+        """Return True if another run has published a point. It may have deleted this run's
+        objects."""
+        names = await published_names(self._store, self._root)
+        return not {*self.earlier_names, own_name}.issuperset(names)
+
+    async def withdraw(self) -> None:
+        """Remove the ticket."""
+        await delete_all(self._store, [self._key])
 
     async def release(self) -> Point | None:
         """Remove the ticket, and return the newest point if all others may be deleted."""
-        await delete_all(self._store, [self._key])
+        await self.withdraw()
         newest = await newest_point(self._store, self._root)
         tickets = await self._tickets()
         if newest is None or any(_sequence(key) >= newest.sequence for key in tickets):

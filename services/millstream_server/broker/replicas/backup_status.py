@@ -1,8 +1,16 @@
 """A broker's own part in the continuous backup, for metrics and health."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
+from typing import Protocol
 
 from millstream.v1.monitoring_service_pb2 import RestorableTopic
+
+
+class RoundStarter(Protocol):
+    """``Driver.run_now``."""
+
+    async def __call__(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
+        """Return once a new point is published."""
 
 
 class BackupProgress:
@@ -17,5 +25,5 @@ class BackupProgress:
         self.deleted_topics: Sequence[RestorableTopic] = ()
         # Since when this process has expected backups, by the wall clock. None if it expects none.
         self.expected_since_ms: int | None = None
-        # ``Driver.run_now``, if the broker has an archive.
-        self.run_now: Callable[[Sequence[str]], Awaitable[None]] | None = None
+        # None unless the broker has an archive.
+        self.run_now: RoundStarter | None = None

@@ -1,6 +1,7 @@
 """Connects ``millstream backup`` to the cluster and the store. It needs the server's libraries."""
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -15,10 +16,13 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
-from millstream_server.archive.store.errors import StoreError
+from millstream_server.archive.binding import marker_key
+from millstream_server.archive.store.bucket_options import has_endpoint_variable
+from millstream_server.archive.store.errors import MissingObjectError, StoreError
 from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.opening import open_store
+from millstream_server.backup.divergence import rival_names
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.lineage import stale_partitions, summarize
 from millstream_server.backup.loader import BackupLoader
@@ -28,9 +32,11 @@ from millstream_server.backup.points import (
     find_backup,
     newest_point,
     other_backups,
+    published_names,
 )
 from millstream_server.backup.repairs import Repairs, repairs_in
 from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
+from millstream_server.backup.separate.guard import DivergedBackupError
 from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.backup.verification import Problem, Verification, verify
 from millstream_server.cli.invocation.failures import EXIT_INTERRUPTED, CommandError, exit_code_of
@@ -57,19 +63,20 @@ class BackupResult:
     time_ms: int
     size_bytes: int
     stale_partition_count: int
+    is_continuous: bool
     # Only the brokers know these for the continuous backup.
     uploaded_bytes: int | None = None
     problems: list[str] = field(default_factory=list)
     repairs: Repairs = field(default_factory=Repairs)
 
 
-def back_up(invocation: Invocation, url: str, *, repair: bool) -> BackupResult:
+def back_up(invocation: Invocation, url: str, *, repair: bool, force: bool) -> BackupResult:
     """Bring a backup up to date, unless this is a dry run."""
     if not structlog.is_configured():  # The copier's warnings would go to stdout.
         configure_logging("console", "warning")
     config = replace(invocation.client_config(), request_timeout_ms=LONG_CALL_MS, retries=_RETRIES)
     try:
-        return asyncio.run(_back_up(invocation, config, url, repair=repair))
+        return asyncio.run(_back_up(invocation, config, url, repair=repair, force=force))
     except KeyboardInterrupt:
         raise CommandError(
             "the backup was interrupted, and any earlier one is still valid; run the command "
@@ -85,41 +92,78 @@ def back_up(invocation: Invocation, url: str, *, repair: bool) -> BackupResult:
 
 
 async def _back_up(
-    invocation: Invocation, config: ClientConfig, url: str, *, repair: bool
+    invocation: Invocation, config: ClientConfig, url: str, *, repair: bool, force: bool
 ) -> BackupResult:
+    output = invocation.output
     connections = AsyncClient(config)
     await connections.start()
     try:
         client = BackupClient(connections)
         begun = await client.begin(url, validate_only=True)
-        if not (begun.is_continuous or invocation.dry_run):
-            _create_folder(url)
-            async with _opened(url) as store:
-                # The cluster remembers the URL, so a mistake must show first.
-                await store.folders("")
-                begun = await client.begin(url)
-                for other in await other_backups(store, begun.root):
-                    invocation.output.warn(
-                        f"{url} also has the backup {summarize(*other)}, which this cluster's "
-                        "erasures do not reach; delete that folder once no cluster needs it"
-                    )
-                corrupt = await _problems(invocation.output, store, begun.root) if repair else []
-                return await _copy(invocation.output, client, begun, store, corrupt)
-        repairs = Repairs()
-        if not invocation.dry_run:
-            if repair:
-                repairs = await _repair_continuous(invocation.output, client, begun)
-            begun = await client.begin(url)
-        return BackupResult(
-            begun.url,
-            begun.root,
-            begun.cut_ms,
-            begun.size_bytes,
-            begun.stale_partition_count,
-            repairs=repairs,
-        )
+        if invocation.dry_run:
+            return _result_of(begun, Repairs())
+        names_archive = begun.is_continuous
+        if names_archive and (not url or await _may_be_archive(output, url, begun.root)):
+            repairs = await _repair_continuous(output, client, begun) if repair else Repairs()
+            begun = await client.begin(url, force=force)
+            if not url or not await _is_older_copy(url, begun):
+                return _result_of(begun, repairs)
+        _create_folder(url)
+        async with _opened(url) as store:
+            # The cluster remembers the URL, so a mistake must show first.
+            await store.folders("")
+            if names_archive:
+                output.note(f"{url} is not the archive here, so it gets a separate backup")
+            begun = await client.begin(url, is_separate=names_archive)
+            for other in await other_backups(store, begun.root):
+                output.warn(
+                    f"{url} also has the backup {summarize(*other)}, which this cluster's "
+                    "erasures do not reach; delete that folder once no cluster needs it"
+                )
+            corrupt = await _problems(output, store, begun.root) if repair else []
+            return await _copy(output, client, begun, store, corrupt, force=force)
     finally:
         await connections.close()
+
+
+def _result_of(begun: pb.BeginBackupResponse, repairs: Repairs) -> BackupResult:
+    return BackupResult(
+        begun.url,
+        begun.root,
+        begun.cut_ms,
+        begun.size_bytes,
+        begun.stale_partition_count,
+        is_continuous=begun.is_continuous,
+        repairs=repairs,
+    )
+
+
+async def _may_be_archive(output: Output, url: str, root: str) -> bool:
+    """Return False if ``archive.url`` leads to another store on this machine than on the brokers:
+    to a second server with the same bucket name, or to a folder with the same path."""
+    cluster_id, _, archive_id = root.partition("/")
+    try:
+        async with _opened(url) as store:
+            with suppress(MissingObjectError):
+                await store.get(marker_key(cluster_id, archive_id))
+                return True
+            return False
+    except CommandError as error:
+        if has_endpoint_variable(parse_url(url).scheme, os.environ):
+            raise CommandError(
+                f"{error}; to update the continuous backup, run `millstream backup` without a URL"
+            ) from None
+        output.warn(f"the brokers update the continuous backup, because this machine {error}")
+        return True
+
+
+async def _is_older_copy(url: str, updated: pb.BeginBackupResponse) -> bool:
+    """Return True if a store has the archive's marker, but not the point that was just taken."""
+    with suppress(CommandError):
+        async with _opened(url) as store:
+            point = await newest_point(store, updated.root)
+            return point is None or point.cut_ms < updated.cut_ms
+    return False
 
 
 async def _problems(output: Output, store: ObjectStore, root: str) -> list[Problem]:
@@ -155,6 +199,8 @@ async def _copy(
     begun: pb.BeginBackupResponse,
     store: ObjectStore,
     corrupt: list[Problem],
+    *,
+    force: bool,
 ) -> BackupResult:
     async def show_progress() -> None:
         with output.progress("Backing up", None, "MiB") as progress:
@@ -164,19 +210,42 @@ async def _copy(
 
     showing = asyncio.create_task(show_progress())
     try:
-        backup = SeparateBackup(client, begun, store, Random(), local_rewriter(BackupLoader(store)))
-        point, problems, lost = await backup.run(corrupt)
+        rewrite = local_rewriter(BackupLoader(store))
+        backup = SeparateBackup(client, begun, store, Random(), rewrite, force=force)
+        outcome = await backup.run(corrupt)
+    except DivergedBackupError as error:
+        raise CommandError(_explain_divergence(begun, error)) from None
     finally:
         showing.cancel()
+    for name in outcome.discarded:
+        output.warn(f"discarded the backup's records of {name} that the cluster lacks")
+    if outcome.has_erased_records:
+        output.warn("older objects remain, and may have erased records: back up once more")
+    point = outcome.point
+    problems = sorted(outcome.problems.items())
     return BackupResult(
         begun.url,
         begun.root,
         point.cut_ms,
         _size_bytes(point),
         len(stale_partitions(point)),
-        store.counters.uploaded_bytes,
-        [f"{topic}:{number}: {text}" for (topic, number), text in sorted(problems.items())],
-        await repairs_in(BackupLoader(store), begun.root, point, lost),
+        is_continuous=False,
+        uploaded_bytes=store.counters.uploaded_bytes,
+        problems=[f"{topic}:{number}: {text}" for (topic, number), text in problems],
+        repairs=await repairs_in(BackupLoader(store), begun.root, point, outcome.lost),
+    )
+
+
+def _explain_divergence(begun: pb.BeginBackupResponse, error: DivergedBackupError) -> str:
+    url = begun.url
+    replacing = f"delete {url}/{begun.root}"
+    if error.can_force:
+        replacing = f"run `millstream backup {url} --force`"
+    return (
+        f"the backup was not updated, because it has {error}: the data folders were rolled back, "
+        "a log has lost records, or a clone of the cluster uses the same URL. To keep that backup, "
+        "back up to another URL. To replace it, stop the backups of any clone, save what you need "
+        f"with `millstream restore --from {url} --data FOLDER`, and then {replacing}"
     )
 
 
@@ -201,6 +270,8 @@ async def _verify_from(
             break
         found = found._replace(point=newest)
         result = await _verify(output, store, found)
+    for name in rival_names(await published_names(store, found.root)):
+        result.mixtures.append(f"the point {name} has the same number as the newest one")
     return found, result
 
 

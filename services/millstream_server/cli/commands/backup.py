@@ -27,13 +27,22 @@ def create(
         bool,
         typer.Option("--repair", help="Read the whole backup first, and replace corrupt objects."),
     ] = False,
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force",
+            help="Discard the backup's records that the cluster lacks, for example after a "
+            "rollback or an unclean election.",
+        ),
+    ] = False,
 ) -> None:
     """Back up the running cluster.
 
     The backup has all topics, committed offsets, users and rules. Another backup to the same URL
     uploads only what is new or missing, also after an interruption. The command writes the objects
     itself, with the credentials and `$AWS_ENDPOINT_URL` of its environment. The exit code is 1 if
-    a partition could not be copied or repaired.
+    a partition could not be copied or repaired, or if the backup has records that the cluster
+    lacks.
 
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs
@@ -48,22 +57,26 @@ def create(
     url = url and checked_url(url)
     from millstream_server.cli.admin.backups import back_up
 
-    output, result = invocation.output, back_up(invocation, url, repair=repair)
+    output = invocation.output
+    result = back_up(invocation, url, repair=repair, force=force)
     if invocation.dry_run:
         output.note(f"would back up the cluster to {result.url}")
         return
     uploaded, repairs = result.uploaded_bytes, result.repairs
     lost = [f"lost {problem}" for problem in repairs.lost]
     problems = [*lost, *result.problems, *map(str, repairs.remaining)]
+    is_complete = not (problems or result.stale_partition_count)
     output.note(
-        f"backed up the cluster to {result.url} as of {format_timestamp(result.time_ms)}: "
-        f"{format_size(result.size_bytes)} of records"
+        f"backed up {'the cluster' if is_complete else 'only a part of the cluster'} to "
+        f"{'the continuous backup at ' if result.is_continuous else ''}{result.url} as of "
+        f"{format_timestamp(result.time_ms)}: {format_size(result.size_bytes)} of records"
         + ("" if uploaded is None else f", {format_size(uploaded)} uploaded")
     )
     output.show(
         {
             "url": result.url,
             "backup": result.root,
+            "isContinuous": result.is_continuous,
             "timeMs": result.time_ms,
             "sizeBytes": result.size_bytes,
             "uploadedBytes": uploaded,
@@ -83,7 +96,7 @@ def create(
     if count := result.stale_partition_count:
         raise CommandError(
             f"the backup lacks the newest records of {counted(count, 'partition')}; "
-            "see `millstream health`, and then back up again"
+            "see `millstream backup status` and `millstream health`, and then back up again"
         )
     if lost:
         raise CommandError(
@@ -104,7 +117,7 @@ def verify(
     """Check every manifest and checksum of a backup.
 
     The command reads the whole backup, and needs no cluster. The exit code is 1 if an object is
-    missing or corrupt, or if the backup missed a partition.
+    missing or corrupt, if the backup missed a partition, or if it mixes two clusters.
     """
     url = checked_url(url)
     from millstream_server.backup.lineage import stale_partitions
@@ -123,14 +136,19 @@ def verify(
             "objectCount": result.object_count,
             "sizeBytes": result.size_bytes,
             "stalePartitionCount": len(stale),
-            "problems": problems,
+            "problems": problems + result.mixtures,
         }
     )
-    _warn(invocation, problems + stale)
+    _warn(invocation, problems + result.mixtures + stale)
     if problems:
         raise CommandError(
             f"the backup has {counted(len(problems), 'missing or corrupt object')}; run "
             f"`millstream backup {url} --repair`, or restore the objects from another copy"
+        )
+    if result.mixtures:
+        raise CommandError(
+            "the backup seems to mix a cluster with its clone or with a rolled-back state; stop "
+            "the backups of any clone, and back up to a new URL"
         )
     if stale:
         raise CommandError(

@@ -15,6 +15,7 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import NoSingleBackupError, find_backup
 from millstream_server.backup.restoring.cluster import ClusterImport
 from millstream_server.backup.restoring.topics import Restore
+from millstream_server.backup.verification import verify
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
@@ -24,11 +25,9 @@ from millstream_server.node.config_sources import RESTORE_FILE
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
-_CONCURRENT_READS = 16
-
 
 def prepare_folder(invocation: Invocation, url: str, choice: str, folder: Path) -> None:
-    """Check a backup's manifests, and name it in an empty folder. Raises CommandError."""
+    """Check a backup for missing objects, and name it in an empty folder. Raises CommandError."""
     _check_empty(folder)
     warnings: list[str] = []
     try:
@@ -62,23 +61,13 @@ def _check_empty(folder: Path) -> None:
 async def _inspect(
     url: str, choice: str, warn: Callable[[str], object]
 ) -> tuple[Restore, list[str]]:
-    """Return the newest point, and a line for each manifest that cannot be read."""
+    """Return the newest point, and a line for each missing or truncated object."""
     store = open_store(url, patience_ms=COMMAND_PATIENCE_MS)
     try:
         root, point = await find_backup(store, choice, warn)
-        loader, partitions, problems = BackupLoader(store), point.partitions(root), []
-
-        async def read_manifests() -> None:
-            for folder, backup in partitions:
-                try:
-                    await loader.manifest(folder, backup.manifest)
-                except StoreError as error:
-                    problems.append(
-                        f"{folder.topic}:{folder.partition} cannot be restored: {error}"
-                    )
-
-        await asyncio.gather(*(read_manifests() for _ in range(_CONCURRENT_READS)))
-        return Restore(store.url, root, point, now_ms()), sorted(problems)
+        checked = await verify(BackupLoader(store), root, point, None)
+        problems = [f"cannot restore {problem}" for problem in checked.problems]
+        return Restore(store.url, root, point, now_ms()), problems
     finally:
         await store.close()
 

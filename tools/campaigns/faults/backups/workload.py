@@ -13,6 +13,7 @@ from math import inf
 from pathlib import Path
 from random import Random
 
+from millstream_server.backup.divergence import is_lost_records_problem
 from tests.checker.history import History
 from tests.checker.restores import Restored, restore_anomalies
 from tests.stored_text import files_with
@@ -120,10 +121,21 @@ class Backups:
                 counts["backups-begun"] += 1
             return time.monotonic() > begun_s + life_s or self._stopping.is_set()
 
-        code, _ = self._commands.run("backup", self._separate.as_uri(), kill_if=is_due)
+        code, _ = self._commands.run(*self._separate_command(), kill_if=is_due)
         counts[f"backups-{'complete' if code == 0 else 'killed' if code < 0 else 'failed'}"] += 1
         if code == 0 and begun_s < inf:
             self._backup_s = time.monotonic() - begun_s
+        self._resume_continuous()
+
+    def _separate_command(self) -> list[str]:
+        """Only a retired page-cache topic may lose records that a backup has."""
+        return ["backup", self._separate.as_uri(), *(["--force"] if self._world.retired else [])]
+
+    def _resume_continuous(self) -> None:
+        """Discard the records that a retired page-cache topic has lost, as an operator would."""
+        may_have_lost = self._world.archive and self._world.retired
+        if may_have_lost and is_lost_records_problem(self._commands.run("backup", "status").output):
+            self._commands.run("backup", "--force")
 
     def _tickets(self) -> set[Path]:
         return set(self._separate.glob("*/*/backups/tickets/*"))
@@ -140,6 +152,8 @@ class Backups:
         self._erasing.join()
         wait_until(self._leaks.erase_rest, "the last erasure to begin", 1, LIMIT_S)
         separate = self._spawn(self._check_separate)
+        if world.archive and world.retired:
+            commands.retry("backup", "--force")
         commands.wait_for_erasures()
         if world.archive:
             world.archive.download(copy := world.folder / "final-archive")
@@ -152,7 +166,7 @@ class Backups:
 
     def _check_separate(self) -> None:
         """A backup must also apply the erasures that the replicas have not finished."""
-        self._commands.retry("backup", self._separate.as_uri())
+        self._commands.retry(*self._separate_command())
         self._verify(self._separate)
         self._search(self._separate)
 

@@ -5,16 +5,17 @@ from collections.abc import Iterable, Sequence
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.garbage import GracePeriods
-from millstream_server.archive.manifests.names import Stem, topic_folder
+from millstream_server.archive.manifests.names import topic_folder
 from millstream_server.backup.format.names import (
     POINT,
-    is_backup_object,
     points_folder,
     published_folder,
 )
 from millstream_server.backup.garbage import find_garbage, is_collectable, referenced_names
 from millstream_server.broker.archiving.context import ArchiverContext
-from millstream_server.broker.backups.continuous.published import Published, ensure_published
+from millstream_server.broker.backups.continuous.published import ensure_published
+from millstream_server.broker.backups.rules.commits import Published
+from millstream_server.broker.backups.rules.purging import is_purgeable
 
 _INTERVALS_PER_SCAN_MIN = 16
 
@@ -78,6 +79,7 @@ async def purge(context: ArchiverContext, topic_ids: Iterable[bytes]) -> None:
     if keys:
         await context.presences.check_erasure()
         await _delete(context, keys, at_once=True)
+    await context.archive.store.remove_unfinished()
 
 
 async def _unused_keys(
@@ -90,17 +92,9 @@ async def _unused_keys(
         if folder.topic_id == topic_id:
             names = await referenced_names(context.pins.loader, folder, [backup.manifest])
             used.update(map(folder.key, names))
-
-    def is_deletable(name: str) -> bool:
-        if (stem := Stem.parse(name)) is None:
-            return False
-        if not is_backup_object(name):  # A deleted topic has no leader that would delete it.
-            return topic_id in published.image.archive.deleted_topics
-        # Another driver may have begun the next round, which includes the erasures.
-        return point is None or stem.sequence != point.sequence + 1
-
     path = topic_folder(published.root, topic_id)
-    keys = (f"{path}/{name}" for name in await context.names_in(path) if is_deletable(name))
+    stored = await context.names_in(path)
+    keys = (f"{path}/{name}" for name in stored if is_purgeable(published, topic_id, name))
     return [key for key in keys if key not in used]
 
 

@@ -15,8 +15,10 @@ from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
 from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.copying.copier import Copier
 from millstream_server.backup.copying.plan import CopyPlan
+from millstream_server.backup.divergence import has_lost_records, lost_records_problem
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.rounds.round import CopyTask
 from millstream_server.broker.archiving.context import ArchiverContext
@@ -40,6 +42,7 @@ class Copying:
         self._captures = captures
         offload = partial(run_job, context.thread)
         self._copier = Copier(context.pins.loader, offload, context.random, self._rewrite)
+        self._comparison = LogComparison(context.pins.loader, offload)
         self._slots = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
 
     async def copy(self, request: pb.CopyPartitionsRequest) -> pb.CopyPartitionsResponse:
@@ -104,11 +107,14 @@ class Copying:
         if task.leader_id is None:
             return await self._copier.copy(folder, task.previous, None, plan)
         source, pins = self._captures.source(cut_id, task.key), self._context.pins
+        if task.previous and not task.force and has_lost_records(task.previous, source.state):
+            raise ServiceError(Reason.VERSION_CONFLICT, lost_records_problem(task.topic))
         status = self._context.broker.archiving.partitions.get(task.key)
         if not (status and status.conflict):
             plan = replace(plan, archive=self._cluster.image.archive.pointer(*task.key))
         with pins.copying(folder, plan.archive):
-            backup = await self._copier.copy(folder, task.previous, source, plan)
+            resumed = await self._comparison.resumable(folder, task.checkpointed, source)
+            backup = await self._copier.copy(folder, resumed or task.previous, source, plan)
             pins.add_draft(folder, backup.manifest)
         return backup
 

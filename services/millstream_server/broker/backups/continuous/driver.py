@@ -8,7 +8,7 @@ import structlog
 from millstream.v1.monitoring_service_pb2 import RestorableTopic
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, Erasure
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.backup.rounds.round import Cuts
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
@@ -17,15 +17,16 @@ from millstream_server.broker.backups.continuous.collecting import Collector, pu
 from millstream_server.broker.backups.continuous.failures import reason_of
 from millstream_server.broker.backups.continuous.leaders import Leaders
 from millstream_server.broker.backups.continuous.next_point import NextPoint
-from millstream_server.broker.backups.continuous.published import Published, ensure_published
+from millstream_server.broker.backups.continuous.published import ensure_published
+from millstream_server.broker.backups.rules.commits import Published
+from millstream_server.broker.backups.rules.purging import erasures_to_purge
+from millstream_server.broker.backups.rules.schedule import RoundSchedule
 from millstream_server.cluster.backup_calls import report_backup_erased
 from millstream_server.runtime.text.quantities import counted
 
 _log = structlog.get_logger()
 # The delay before the first retry, which then doubles up to 16 s.
 _RETRY_MS = 250
-# The interval between the end of a restore and the first complete point.
-_RESTORED_INTERVAL_MS = 10_000
 
 
 class Driver:
@@ -45,10 +46,10 @@ class Driver:
         self._requests: list[asyncio.Future[ServiceError | None]] = []
         # The objects that the next round replaces. A failed repair must not fail later rounds.
         self._lost_keys: list[str] = []
+        # The requests that allow their round to discard the records that logs have lost.
+        self._forcing: list[asyncio.Future[ServiceError | None]] = []
         self._is_requested = asyncio.Event()
-        # The newest commit, and when its successor is due by the monotonic clock.
-        self._seen: BackupCommit | None = None
-        self._due_ms = self._clock.monotonic_ms() + self._interval_ms
+        self._schedule = RoundSchedule(self._interval_ms, self._clock.monotonic_ms())
         self._resign()
 
     def _resign(self) -> None:
@@ -58,18 +59,20 @@ class Driver:
         self._skipped = ""
         self._progress.deleted_topics = ()
 
-    async def run_now(self, lost_keys: Sequence[str] = ()) -> None:
+    async def run_now(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
         """Return once a point that was cut after this call is published. Raises ServiceError."""
         driver_id = self._context.maintainer_id
         if driver_id is None or driver_id == self._context.broker.node_id:
-            await self.request_round(lost_keys)
+            await self.request_round(lost_keys, force=force)
         else:
-            await self._leaders.request_round(driver_id, lost_keys)
+            await self._leaders.request_round(driver_id, lost_keys, force=force)
 
-    async def request_round(self, lost_keys: Sequence[str]) -> None:
+    async def request_round(self, lost_keys: Sequence[str], *, force: bool) -> None:
         """Like ``run_now``, but fail unless this broker drives the rounds."""
         self._lost_keys += lost_keys
         self._requests.append(request := asyncio.get_running_loop().create_future())
+        if force:
+            self._forcing.append(request)
         self._is_requested.set()
         if error := await request:
             raise ServiceError(error.reason, f"the backup failed: {error.message}")
@@ -112,7 +115,7 @@ class Driver:
         elif count or now_ms >= self._rounds.at_ms:
             if count or self._is_round_due(now_ms):
                 self._respond(count, await self._attempt(self._rounds, self._take_point))
-            elif self._published != self._seen:
+            elif self._published != self._schedule.commit:
                 await self._attempt(self._rounds, self._publish)
         if self._is_driving and now_ms >= self._erasing.at_ms:
             await self._attempt(self._erasing, self._finish_erasures)
@@ -122,31 +125,23 @@ class Driver:
         wall_ms, commit = self._clock.wall_ms(), self._cluster.image.backups.commit
         if self._interval_ms and self._is_possible and self._progress.expected_since_ms is None:
             self._progress.expected_since_ms = wall_ms
-        if commit and commit != self._seen:
-            age_ms = max(0, wall_ms - commit.cut_ms)
-            self._due_ms = self._clock.monotonic_ms() + self._interval_ms - age_ms
-        self._seen = commit
+        self._schedule.observe(commit, wall_ms=wall_ms, now_ms=self._clock.monotonic_ms())
 
     def _is_round_due(self, now_ms: int) -> bool:
-        commit = self._seen
-        if commit and any(erasure.number > commit.erasure for erasure in self._open_erasures()):
-            return True
-        if self._progress.import_problem and self._cluster.image.awaits_import:
-            return False  # An empty backup could be mistaken for the one to restore.
-        return bool(self._interval_ms) and (now_ms >= self._due_ms or self._is_due_after_restore())
-
-    def _is_due_after_restore(self) -> bool:
-        state, commit = self._cluster.image.backups, self._seen or BackupCommit()
-        if state.origin is None or state.is_importing or state.sources:
-            return False
-        age_ms = self._clock.wall_ms() - commit.cut_ms
-        return commit.complete_ms <= state.origin.time_ms and age_ms >= _RESTORED_INTERVAL_MS
+        image = self._cluster.image
+        return self._schedule.is_due(
+            image.backups,
+            awaits_import=bool(self._progress.import_problem) and image.awaits_import,
+            wall_ms=self._clock.wall_ms(),
+            now_ms=now_ms,
+        )
 
     def _respond(self, count: int, error: ServiceError | None) -> None:
         for request in self._requests[:count]:
             if not request.done():
                 request.set_result(error)
         del self._requests[:count]
+        self._forcing = [request for request in self._forcing if not request.done()]
 
     async def _attempt(
         self, retry: Retry, work: Callable[[], Awaitable[object]]
@@ -176,12 +171,13 @@ class Driver:
 
     async def _take_point(self) -> None:
         lost_keys, self._lost_keys = self._lost_keys, []
+        force = any(not request.done() for request in self._forcing)
         previous = await self._publish()
         if self._next is None or not self._next.follows(previous):
             if previous.sequence and previous.point is None:
                 _log.warning("the continuous backup is lost, so all records are copied again")
             self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
-        problems = (await self._next.take(lost_keys)).problems
+        problems = (await self._next.take(lost_keys, force=force)).problems
         self._next, self._skipped = None, ""
         if problems:
             (topic, number), problem = min(problems.items())
@@ -203,13 +199,8 @@ class Driver:
         ]
         return published
 
-    def _open_erasures(self) -> list[Erasure]:
-        pending = self._cluster.image.backups.pending_erasures()
-        return [erasure for erasure in pending if not erasure.is_backup_clean]
-
     async def _finish_erasures(self) -> None:
-        commit = self._cluster.image.backups.commit
-        applied = [e for e in self._open_erasures() if not commit or e.number <= commit.erasure]
+        applied = erasures_to_purge(self._cluster.image.backups)
         if applied:
             self._next = None  # The purge may delete the objects of its failed attempts.
             await purge(self._context, sorted({key for e in applied for key in e.topic_ids}))

@@ -59,9 +59,10 @@ class Leaders:
                 results[task.key] = json.decode(result, type=PartitionBackup | str)
         return results
 
-    async def request_round(self, driver_id: int, lost_keys: Sequence[str]) -> None:
+    async def request_round(self, driver_id: int, lost_keys: Sequence[str], *, force: bool) -> None:
         """Have another broker run a round. Raises ServiceError."""
-        await self._call(driver_id, "RunBackupRound", pb.RunBackupRoundRequest(lost_keys=lost_keys))
+        request = pb.RunBackupRoundRequest(lost_keys=lost_keys, force=force)
+        await self._call(driver_id, "RunBackupRound", request)
 
     async def _call(self, node_id: int, method: str, request: Any) -> Any:
         stub = self._peers.continuous_backup_stub(self._context.cluster.image, node_id)

@@ -1,32 +1,12 @@
 """Keeps the published points in agreement with the metadata."""
 
-from typing import NamedTuple
-
-from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import root_of
-from millstream_server.backup.format.point import Point
-from millstream_server.backup.garbage import is_collectable
+from millstream_server.backup.divergence import unrecorded_names
 from millstream_server.backup.points import publish_point, published_names
 from millstream_server.broker.archiving.context import ArchiverContext
-
-
-class Published(NamedTuple):
-    """An image, and its committed point. The point is None if there is none, or if it is lost."""
-
-    image: Image
-    point: Point | None
-
-    @property
-    def root(self) -> str:
-        """The prefix of the backup's keys."""
-        return root_of(self.image)
-
-    @property
-    def sequence(self) -> int:
-        """The sequence number of the committed point, or 0."""
-        return commit.sequence if (commit := self.image.backups.commit) else 0
+from millstream_server.broker.backups.rules.commits import Published
 
 
 async def ensure_published(context: ArchiverContext) -> Published:
@@ -38,7 +18,7 @@ async def ensure_published(context: ArchiverContext) -> Published:
     current = Published(await cluster.read_barrier(), None)
     commit = current.image.backups.commit
     own = commit.point.name if commit else ""
-    if any(name != own and not is_collectable(name, current.sequence - 1) for name in names):
+    if unrecorded_names(names, own, current.sequence):
         raise ServiceError(
             Reason.VERSION_CONFLICT,
             "the archive has a backup that this cluster has no record of, so its data folders are "

@@ -48,7 +48,7 @@ class ContinuousBackupServicer:
     ) -> pb.RunBackupRoundResponse:
         """Run a round for another broker."""
         self._check_attached()
-        await self._driver.request_round(request.lost_keys)
+        await self._driver.request_round(request.lost_keys, force=request.force)
         return pb.RunBackupRoundResponse()
 
     def _check_attached(self) -> None:

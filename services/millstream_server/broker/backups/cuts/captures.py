@@ -2,11 +2,11 @@
 
 import asyncio
 
-from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import capture_service_pb2 as pb
 from millstream_server.backup.rounds.cut import CUT_EXPIRY_S
 from millstream_server.broker.backups.cuts.captured_log import CapturedLog
+from millstream_server.broker.backups.rules.cuts import last_clean_erasure
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.storage.model.log_key import LogKey
 
@@ -25,7 +25,7 @@ class Captures:
 
     async def capture(self, request: pb.CaptureLogsRequest) -> pb.CaptureLogsResponse:
         """Add logs to a cut. Raises ServiceError."""
-        erasure = _last_clean_erasure(
+        erasure = last_clean_erasure(
             await self._context.cluster.wait_for_version(request.image_version)
         )
         if request.cut_id not in self._logs and len(self._logs) >= _CUTS_MAX:
@@ -70,9 +70,3 @@ class Captures:
             self._expiries.pop(cut_id).cancel()
             for log in self._logs.pop(cut_id).values():
                 log.release()
-
-
-def _last_clean_erasure(image: Image) -> int:
-    pending = image.backups.pending_erasures()
-    unclean = (erasure.number - 1 for erasure in pending if not erasure.are_replicas_clean)
-    return min(unclean, default=image.backups.last_erasure)

@@ -6,18 +6,16 @@ from random import Random
 
 from msgspec.structs import replace
 
-from millstream_metadata.export import export_metadata, export_topic
-from millstream_metadata.image import (
-    OFFSETS_TOPIC,
-    TRANSACTIONS_TOPIC,
-    Image,
-    NodeState,
-    TopicState,
-)
+from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import capture_service_pb2 as pb
-from millstream_server.backup.rounds.cut import Cut, CutPartition, CutTopic
+from millstream_server.backup.rounds.cut import Cut, CutPartition
+from millstream_server.broker.backups.rules.cuts import (
+    backed_up_topics,
+    capture_order,
+    describe_cut,
+)
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
@@ -56,7 +54,7 @@ class Cutter:
         if image.backups.is_importing:
             raise ServiceError(Reason.UNAVAILABLE, "the cluster is still being restored")
         if not is_final:
-            captured = await self._capture(cut_id, image, _topics(image), is_final=False)
+            captured = await self._capture(cut_id, image, backed_up_topics(image), is_final=False)
         else:
             try:
                 image, captured = await self._capture_consistently(cut_id)
@@ -66,7 +64,8 @@ class Cutter:
         # The logs may have producer ids that were allocated during the cut.
         image = replace(image, next_producer_id=self._cluster.image.next_producer_id)
         return await run_job(
-            self._context.reads, lambda: _cut(cut_id, cut_ms, image, captured, is_final=is_final)
+            self._context.reads,
+            lambda: describe_cut(cut_id, cut_ms, image, captured, is_final=is_final),
         )
 
     async def renew(self, cut_id: bytes, *, release: bool) -> None:
@@ -83,12 +82,9 @@ class Cutter:
     async def _capture_consistently(self, cut_id: bytes) -> tuple[Image, _Captured]:
         async with self._coordinators.holding_commits(cut_id, _HOLD_MS) as held:
             image = held.image
-            # A program commits its offsets after it has produced its results. In this order, a
-            # restored group therefore skips no record whose results are missing.
-            offsets = [topic for topic in _topics(image) if topic.name == OFFSETS_TOPIC]
-            others = [topic for topic in _topics(image) if topic.name != OFFSETS_TOPIC]
-            captured = await self._capture(cut_id, image, offsets, is_final=True)
-            captured |= await self._capture(cut_id, image, others, is_final=True)
+            captured: _Captured = {}
+            for topics in capture_order(image):
+                captured |= await self._capture(cut_id, image, topics, is_final=True)
         return image, {
             key: replace(partition, last_commit_ms=held.last_commit_ms(*key))
             for key, partition in captured.items()
@@ -133,29 +129,3 @@ class Cutter:
 
         await asyncio.gather(*map(ask, led))
         return captured
-
-
-def _topics(image: Image) -> list[TopicState]:
-    """A restored cluster begins without transactions, so it does not need their state."""
-    return [topic for topic in image.topics.values() if topic.name != TRANSACTIONS_TOPIC]
-
-
-def _cut(cut_id: bytes, cut_ms: int, image: Image, captured: _Captured, *, is_final: bool) -> Cut:
-    return Cut(
-        cut_id=cut_id,
-        is_final=is_final,
-        cut_ms=cut_ms,
-        cluster_id=image.cluster_id,
-        image_version=image.version,
-        erasure=image.backups.last_erasure,
-        metadata=export_metadata(image) if is_final else b"",
-        topics=tuple(
-            CutTopic(
-                topic.name,
-                topic.topic_id,
-                export_topic(topic) if is_final else b"",
-                tuple(captured[LogKey(topic.topic_id, n)] for n in range(len(topic.partitions))),
-            )
-            for topic in _topics(image)
-        ),
-    )

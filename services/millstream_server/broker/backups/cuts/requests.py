@@ -25,7 +25,8 @@ async def begin(
     cluster, config, url = context.cluster, context.config.archive, request.url
     image = await cluster.read_barrier()
     check_backups_allowed(image.metadata_version)
-    if not url or _location(url) == (parse_url(config.url) if config.url else None):
+    is_archive = not url or _location(url) == (parse_url(config.url) if config.url else None)
+    if is_archive and not (url and request.is_separate):
         return await _back_up_to_archive(context, request)
     response = pb.BeginBackupResponse(url=url, retention_ms=config.backup_retention_ms)
     response.cut_ms = image.backups.destinations.get(url, BackupDestination()).cut_ms
@@ -49,7 +50,7 @@ async def _back_up_to_archive(
             "`millstream backup file:///mnt/backup`",
         )
     if not request.validate_only:
-        await context.backups.run_now(request.lost_keys)
+        await context.backups.run_now(request.lost_keys, force=request.force)
     image = await context.cluster.read_barrier()
     commit = image.backups.commit or BackupCommit()
     return pb.BeginBackupResponse(

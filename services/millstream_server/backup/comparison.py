@@ -1,0 +1,66 @@
+"""Compares a partition's backup with its log, if another cluster may have written the backup."""
+
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.store.errors import LOST, StoreError
+from millstream_server.backup.divergence import (
+    Agreement,
+    compare_batch,
+    has_lost_records,
+    last_common_offset,
+)
+from millstream_server.backup.format.chunks import batches_in
+from millstream_server.backup.format.manifest import Chunk
+from millstream_server.backup.format.point import PartitionBackup
+from millstream_server.backup.loader import BackupLoader, Offload
+from millstream_server.backup.source import LogSource, TrimmedError
+
+
+class LogComparison:
+    """Usually reads one batch of the log. The methods raise StoreError, and the source's errors."""
+
+    def __init__(self, loader: BackupLoader, offload: Offload) -> None:
+        self._loader = loader
+        self._offload = offload
+
+    async def compare(
+        self, folder: PartitionFolder, backup: PartitionBackup, source: LogSource
+    ) -> Agreement:
+        """Return whether a backup is an earlier state of a log."""
+        state = source.state
+        # The copier never moves the log start offset back, so another cluster's trim would stay.
+        if has_lost_records(backup, state) or backup.log_start_offset > state.log_start_offset:
+            return Agreement.DIVERGED
+        offset = last_common_offset(backup, state)
+        if offset is None:
+            return Agreement.UNKNOWN
+        try:
+            _, header = next(batches_in(await source.read(offset, offset + 1, 1)))
+        except TrimmedError:
+            return Agreement.UNKNOWN
+        if header.append_timestamp_ms == backup.append_timestamp_ms:
+            return Agreement.SAME
+        backed_up_ms = await self._last_append_ms(folder, backup)
+        return compare_batch(backed_up_ms, header, is_compacted=state.is_compacted)
+
+    async def resumable(
+        self, folder: PartitionFolder, checkpointed: PartitionBackup | None, source: LogSource
+    ) -> PartitionBackup | None:
+        """Return a checkpoint's manifest, unless it may have the records of another cluster."""
+        if checkpointed and await self.compare(folder, checkpointed, source) is Agreement.SAME:
+            return checkpointed
+        return None
+
+    async def _last_append_ms(self, folder: PartitionFolder, backup: PartitionBackup) -> int:
+        """Return the last batch's append time, which is not the highest if a clock stepped back."""
+        try:
+            manifest = await self._loader.manifest(folder, backup.manifest)
+            entry = await self._loader.entry_at(folder, manifest, backup.end_offset - 1)
+            if not isinstance(entry, Chunk):
+                return (entry or backup).append_timestamp_ms
+            frames = await self._loader.batches(folder, entry, self._offload)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            return backup.append_timestamp_ms
+        headers = await self._offload(lambda: [header for _, header in batches_in(frames)])
+        return headers[-1].append_timestamp_ms

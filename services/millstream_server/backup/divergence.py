@@ -1,0 +1,145 @@
+"""Decides whether a cluster may continue a backup. This module is pure.
+
+A round replaces the previous point, so it may begin only from a point whose records the cluster
+has. That is not the case in three situations:
+
+- The data folders were rolled back to a snapshot that is older than the point.
+- A clone of the cluster wrote the point.
+- A log has lost committed records, for example in an unclean election.
+
+The first two repeat every counter: sequence numbers, offsets, leader epochs, producer ids and
+erasure numbers. Suppose that a snapshot has the offsets 0 to 99, and that both the original and its
+clone restart, which gives both leader epoch 2. If the clone then backs up the offsets 100 to 599,
+the original's log looks like their continuation. Only random ids and append times differ.
+
+So a point is trusted only if the cluster has *recorded* it. The continuous backup records each
+point before it publishes it, and rejects all others. A separate backup can have unrecorded points
+of its own cluster: on a second disk at the same path, under another URL, or after an interruption.
+It continues them if their topic ids, their erasure ids and the append time of each partition's last
+batch agree with the cluster. Within one history, offsets and leader epochs show lost records.
+"""
+
+from collections.abc import Iterable, Sequence
+from enum import Enum, auto
+
+from millstream.record import BatchHeader
+from millstream_metadata.image_codec import CorruptImageError, decode_image
+from millstream_metadata.metadata_version import NewerMetadataError
+from millstream_server.archive.manifests.names import Stem
+from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.rounds.cut import Cut
+from millstream_server.backup.source import LogState
+from millstream_server.storage.batches.compacted_batches import is_joined
+from millstream_server.storage.model.epochs import EpochHistory
+
+# Sealing merges the batches that were appended within this time.
+_SEALED_PRECISION_MS = 1_000
+_LOST_RECORDS = "its log has lost records that only the backup has"
+
+
+class Agreement(Enum):
+    """How a partition's backup relates to its log."""
+
+    SAME = auto()
+    # Retention or compaction has removed the evidence.
+    UNKNOWN = auto()
+    DIVERGED = auto()
+
+
+def unrecorded_names(names: Iterable[str], recorded_name: str, sequence: int) -> list[str]:
+    """Return the published points that rival or follow the recorded one, which has ``sequence``."""
+    return [name for name in names if name != recorded_name and _sequence_of(name) >= sequence]
+
+
+def rival_names(names: Sequence[str]) -> list[str]:
+    """Return the published points that have the same sequence number as the last of ``names``."""
+    return unrecorded_names(names, names[-1], _sequence_of(names[-1])) if names else []
+
+
+def _sequence_of(name: str) -> int:
+    stem = Stem.parse(name)
+    return stem.sequence if stem else 0
+
+
+def has_lost_records(backup: PartitionBackup, state: LogState) -> bool:
+    """Return True if offsets and leader epochs show that a log lacks records of its backup."""
+    if backup.start_offset == backup.end_offset:
+        return False
+    if state.end_offset < backup.end_offset:
+        return True
+    offset = last_common_offset(backup, state)
+    if offset is None:
+        return False
+    return EpochHistory(state.epochs).epoch_of(offset) not in (None, backup.last_epoch)
+
+
+def last_common_offset(backup: PartitionBackup, state: LogState) -> int | None:
+    """Return the backup's last offset, or None if the backup or the log has deleted it."""
+    offset = backup.end_offset - 1
+    return offset if offset >= max(backup.log_start_offset, state.log_start_offset) else None
+
+
+def compare_batch(backed_up_ms: int, header: BatchHeader, *, is_compacted: bool) -> Agreement:
+    """Compare the append time of a backup's last record with the log's batch at that offset."""
+    later_ms = header.append_timestamp_ms - backed_up_ms
+    if later_ms == 0:
+        return Agreement.SAME
+    if later_ms < 0:
+        return Agreement.DIVERGED
+    # A merged batch has the append time of its last part.
+    if is_joined(header) and later_ms < _SEALED_PRECISION_MS:
+        return Agreement.SAME
+    if not header.record_count or (is_joined(header) and is_compacted):
+        return Agreement.UNKNOWN
+    return Agreement.DIVERGED
+
+
+def is_seam(last: BatchHeader, first: BatchHeader) -> bool:
+    """Return True if the last batch of one chunk and the first of the next come from two clusters,
+    which version 0.4.0 allowed. A leader's clock rarely steps back exactly between two chunks."""
+    return (
+        last.leader_epoch == first.leader_epoch
+        and not is_joined(last)
+        and first.append_timestamp_ms < last.append_timestamp_ms
+    )
+
+
+def foreign_topics(point: Point, cut: Cut) -> list[str]:
+    """Return the topics in which a point has records of partitions that the cluster never had."""
+    partition_counts = {topic.topic_id: len(topic.partitions) for topic in cut.topics}
+    names = []
+    for topic in point.topics:
+        topic_id = bytes.fromhex(topic.topic_id)
+        may_be_deleted = cut.former_topic_ids is None or topic_id in cut.former_topic_ids
+        if topic.deleted_ms is not None or (may_be_deleted and topic_id not in partition_counts):
+            continue
+        numbers = [each.partition for each in topic.partitions if each.end_offset]
+        if numbers and max(numbers) >= partition_counts.get(topic_id, 0):
+            names.append(topic.name)
+    return names
+
+
+def has_foreign_erasure(point: Point, cut: Cut) -> bool:
+    """Return True if a point has applied an erasure that the cluster does not know. Its manifests
+    would skip the cluster's own erasure with that number."""
+    try:
+        erasures = decode_image(point.metadata).backups.erasures
+    except (CorruptImageError, NewerMetadataError):
+        erasures = {}
+    ids = tuple(erasure.erasure_id for erasure in erasures.values())
+    if cut.erasure_ids is None:
+        return len(ids) > cut.erasure
+    return ids != cut.erasure_ids[: len(ids)]
+
+
+def lost_records_problem(topic: str) -> str:
+    """Return why the continuous backup skips a partition whose log has lost records."""
+    return (
+        f"{_LOST_RECORDS}; save them with `millstream restore --topic {topic} --as NAME`, and then "
+        "run `millstream backup --force`, which discards them"
+    )
+
+
+def is_lost_records_problem(problem: str) -> bool:
+    """Return True if a text has a ``lost_records_problem``, which only an operator can solve."""
+    return _LOST_RECORDS in problem

@@ -1,0 +1,1 @@
+"""The decisions of cuts and of the continuous backup. These modules are pure."""
