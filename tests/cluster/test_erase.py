@@ -8,12 +8,11 @@ from contextlib import suppress
 
 import pytest
 
-from millstream import Admin, AlertRule, Consumer, NewTopic, Producer, TopicPartition, search
+from millstream import Admin, AlertRule, NewTopic, Producer, search
 from millstream.testing import Cluster
-from millstream_server.broker.erasing import matches
-from millstream_server.broker.erasing.confirming import Plans
-from millstream_server.cli.main import main
+from millstream_server.broker.erasing import confirming, follow_ups, matches
 from millstream_server.storage.log.segments import DELETED_SUFFIX
+from tests.cluster.erasing import SECRET, client, command_runner, consumed, leak, write
 from tests.cluster.loki_pushes import as_json, push
 from tests.cluster.uploads import post
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
@@ -21,21 +20,10 @@ from tests.stored_text import files_with
 from tests.tiered_topics import TieredTopic, archive_settings
 from tests.waiting import wait_until
 
-SECRET = "hunter2zqxj"
-
 
 @pytest.fixture
 def run(capsys):
-    """Run a command, check its exit code, and return its output."""
-
-    def run(cluster, *arguments, fails=False):
-        capsys.readouterr()
-        code = main([*arguments, "-b", cluster.bootstrap_servers])
-        output = "".join(capsys.readouterr())
-        assert bool(code) == fails, output
-        return output
-
-    return run
+    return command_runner(capsys)
 
 
 @pytest.fixture(scope="module")
@@ -47,37 +35,6 @@ def folder(tmp_path_factory):
 def node(folder):
     with Cluster(folder=folder, alerts_interval_ms=200, log_seal_niceness=0) as cluster:
         yield cluster
-
-
-def client(cluster):
-    return {"bootstrap.servers": cluster.bootstrap_servers}
-
-
-def leak(producer, topic, secret=SECRET):
-    """Send one batch of 30 lines, of which every tenth has the secret."""
-    for number in range(30):
-        user = secret if number % 10 == 9 else "ann"
-        producer.send(topic, json.dumps({"message": f"login {number}", "user": user}).encode())
-    producer.flush()
-
-
-def write(cluster, topic, secret=SECRET, codec="zstd"):
-    with Producer(client(cluster), compression_type=codec, linger_ms=10_000) as producer:
-        leak(producer, topic, secret)
-
-
-def consumed(cluster, topic):
-    """Return the committed values by offset."""
-    partition, values = TopicPartition(topic, 0), {}
-    with Consumer(
-        client(cluster), auto_offset_reset="earliest", isolation_level="read_committed"
-    ) as consumer:
-        consumer.assign([partition])
-        end_offset = consumer.end_offsets([partition])[partition]
-        while consumer.position(partition) < end_offset:
-            for record in consumer.getmany(timeout_ms=100).get(partition, ()):
-                values[record.offset] = record.value
-    return values
 
 
 def without_secret(values, secret=SECRET):
@@ -240,9 +197,11 @@ def test_alerts_forget_the_groups_of_erased_lines_and_keep_the_others(node, fold
     assert "internal topic" in run(node, "erase", "__alert_history", "ann", fails=True)
 
 
-def test_an_erasure_that_lost_its_query_before_the_alerts_is_not_complete(
-    tmp_path, run, monkeypatch
-):
+def test_an_erasure_that_lost_its_query_and_has_no_note_is_not_complete(tmp_path, run, monkeypatch):
+    async def store_no_note(context, request):
+        """Version 0.4.0 stores none."""
+        return False
+
     with (
         Cluster(folder=tmp_path, alerts_interval_ms=200, log_seal_niceness=0) as cluster,
         Admin(client(cluster)) as admin,
@@ -253,7 +212,8 @@ def test_an_erasure_that_lost_its_query_before_the_alerts_is_not_complete(
         )
         wait_until(lambda: len(admin.list_alert_history("logins")) == 2)
         with monkeypatch.context() as patch:
-            patch.setattr(Plans, "_may_be_served", lambda *_: True)
+            patch.setattr(follow_ups, "may_be_served", lambda *_: True)
+            patch.setattr(confirming, "store_note", store_no_note)
             run(cluster, "erase", "app", SECRET, "--yes", "--wait", "0s", fails=True)
             cluster.restart(1)
         wait_until(lambda: "alerts not erased" in run(cluster, "erase", "status"), pause_s=0.2)

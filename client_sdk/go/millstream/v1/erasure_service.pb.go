@@ -33,7 +33,9 @@ type PlanErasureRequest struct {
 	// Only records from this time on, milliseconds since 1970 UTC.
 	SinceMs *int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3,oneof" json:"since_ms,omitempty"`
 	// Only records before this time, milliseconds since 1970 UTC.
-	UntilMs       *int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
+	UntilMs *int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
+	// Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too.
+	Anywhere      bool `protobuf:"varint,5,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +96,13 @@ func (x *PlanErasureRequest) GetUntilMs() int64 {
 		return *x.UntilMs
 	}
 	return 0
+}
+
+func (x *PlanErasureRequest) GetAnywhere() bool {
+	if x != nil {
+		return x.Anywhere
+	}
+	return false
 }
 
 // The progress of the scan, which is sent every second.
@@ -177,8 +186,10 @@ type ErasurePlan struct {
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The topics whose deleted records may have copies that the scan cannot see. The erasure removes all of these records.
 	UnscannedTopics []string `protobuf:"bytes,7,rep,name=unscanned_topics,json=unscannedTopics,proto3" json:"unscanned_topics,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them.
+	FurtherRecordCount *uint64 `protobuf:"varint,8,opt,name=further_record_count,json=furtherRecordCount,proto3,oneof" json:"further_record_count,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ErasurePlan) Reset() {
@@ -260,6 +271,13 @@ func (x *ErasurePlan) GetUnscannedTopics() []string {
 	return nil
 }
 
+func (x *ErasurePlan) GetFurtherRecordCount() uint64 {
+	if x != nil && x.FurtherRecordCount != nil {
+		return *x.FurtherRecordCount
+	}
+	return 0
+}
+
 // A folder with the files of a corrupt log.
 type SetAsideFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -321,7 +339,9 @@ type EraseRequest struct {
 	// `ErasurePlan.plan_id`.
 	PlanId []byte `protobuf:"bytes,1,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
 	// The keys of `ErasurePlan.record_counts`.
-	Topics        []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []string `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	// As in the plan's request. Version 0.4.0 ignores it there, but rejects it here.
+	Anywhere      bool `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,6 +388,13 @@ func (x *EraseRequest) GetTopics() []string {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *EraseRequest) GetAnywhere() bool {
+	if x != nil {
+		return x.Anywhere
+	}
+	return false
 }
 
 // The cluster finishes the erasure by itself.
@@ -531,12 +558,14 @@ type ErasureStatus struct {
 	BackupProblem string `protobuf:"bytes,9,opt,name=backup_problem,json=backupProblem,proto3" json:"backup_problem,omitempty"`
 	// URL of the backup that the cluster was restored from, if that backup is older than the erasure.
 	RestoredBackup string `protobuf:"bytes,10,opt,name=restored_backup,json=restoredBackup,proto3" json:"restored_backup,omitempty"`
-	// True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them.
+	// True if a broker of version 0.4.0 lost the query before it had erased the alert groups. Only a new erasure can remove them.
 	MissedAlerts bool `protobuf:"varint,11,opt,name=missed_alerts,json=missedAlerts,proto3" json:"missed_alerts,omitempty"`
 	// True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here.
-	IsInherited   bool `protobuf:"varint,12,opt,name=is_inherited,json=isInherited,proto3" json:"is_inherited,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsInherited bool `protobuf:"varint,12,opt,name=is_inherited,json=isInherited,proto3" json:"is_inherited,omitempty"`
+	// URL of the archive, if the erasure is incomplete only because the bucket keeps old versions of the replaced objects.
+	OldVersionsUrl string `protobuf:"bytes,13,opt,name=old_versions_url,json=oldVersionsUrl,proto3" json:"old_versions_url,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ErasureStatus) Reset() {
@@ -651,6 +680,13 @@ func (x *ErasureStatus) GetIsInherited() bool {
 		return x.IsInherited
 	}
 	return false
+}
+
+func (x *ErasureStatus) GetOldVersionsUrl() string {
+	if x != nil {
+		return x.OldVersionsUrl
+	}
+	return ""
 }
 
 // A broker that has not finished an erasure.
@@ -1032,18 +1068,19 @@ var File_millstream_v1_erasure_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\n" +
-	"#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\x9c\x01\n" +
+	"#millstream/v1/erasure_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/search_service.proto\"\xb8\x01\n" +
 	"\x12PlanErasureRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x1e\n" +
 	"\bsince_ms\x18\x03 \x01(\x03H\x00R\asinceMs\x88\x01\x01\x12\x1e\n" +
-	"\buntil_ms\x18\x04 \x01(\x03H\x01R\auntilMs\x88\x01\x01B\v\n" +
+	"\buntil_ms\x18\x04 \x01(\x03H\x01R\auntilMs\x88\x01\x01\x12\x1a\n" +
+	"\banywhere\x18\x05 \x01(\bR\banywhereB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\x99\x01\n" +
 	"\x13PlanErasureResponse\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12.\n" +
-	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xa1\x03\n" +
+	"\x04plan\x18\x03 \x01(\v2\x1a.millstream.v1.ErasurePlanR\x04plan\"\xf1\x03\n" +
 	"\vErasurePlan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12Q\n" +
 	"\rrecord_counts\x18\x02 \x03(\v2,.millstream.v1.ErasurePlan.RecordCountsEntryR\frecordCounts\x122\n" +
@@ -1052,23 +1089,26 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\valert_count\x18\x05 \x01(\x04R\n" +
 	"alertCount\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12)\n" +
-	"\x10unscanned_topics\x18\a \x03(\tR\x0funscannedTopics\x1a?\n" +
+	"\x10unscanned_topics\x18\a \x03(\tR\x0funscannedTopics\x125\n" +
+	"\x14further_record_count\x18\b \x01(\x04H\x00R\x12furtherRecordCount\x88\x01\x01\x1a?\n" +
 	"\x11RecordCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"=\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x17\n" +
+	"\x15_further_record_count\"=\n" +
 	"\x0eSetAsideFolder\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\"?\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\"[\n" +
 	"\fEraseRequest\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12\x16\n" +
-	"\x06topics\x18\x02 \x03(\tR\x06topics\"'\n" +
+	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x1a\n" +
+	"\banywhere\x18\x03 \x01(\bR\banywhere\"'\n" +
 	"\rEraseResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\x15\n" +
 	"\x13ListErasuresRequest\"q\n" +
 	"\x14ListErasuresResponse\x128\n" +
 	"\berasures\x18\x01 \x03(\v2\x1c.millstream.v1.ErasureStatusR\berasures\x12\x1f\n" +
 	"\vhas_archive\x18\x02 \x01(\bR\n" +
-	"hasArchive\"\xdf\x03\n" +
+	"hasArchive\"\x89\x04\n" +
 	"\rErasureStatus\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
@@ -1084,7 +1124,8 @@ const file_millstream_v1_erasure_service_proto_rawDesc = "" +
 	"\x0frestored_backup\x18\n" +
 	" \x01(\tR\x0erestoredBackup\x12#\n" +
 	"\rmissed_alerts\x18\v \x01(\bR\fmissedAlerts\x12!\n" +
-	"\fis_inherited\x18\f \x01(\bR\visInherited\"a\n" +
+	"\fis_inherited\x18\f \x01(\bR\visInherited\x12(\n" +
+	"\x10old_versions_url\x18\r \x01(\tR\x0eoldVersionsUrl\"a\n" +
 	"\x10UnfinishedBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\tR\breplicas\x12\x18\n" +
@@ -1182,6 +1223,7 @@ func file_millstream_v1_erasure_service_proto_init() {
 	}
 	file_millstream_v1_search_service_proto_init()
 	file_millstream_v1_erasure_service_proto_msgTypes[0].OneofWrappers = []any{}
+	file_millstream_v1_erasure_service_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -29,12 +29,15 @@ class PlanErasureRequest(_message.Message):
     QUERY_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     UNTIL_MS_FIELD_NUMBER: _builtins.int
+    ANYWHERE_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, which must not be empty. It is neither logged nor stored."""
     since_ms: _builtins.int
     """Only records from this time on, milliseconds since 1970 UTC."""
     until_ms: _builtins.int
     """Only records before this time, milliseconds since 1970 UTC."""
+    anywhere: _builtins.bool
+    """Text also matches in keys, and in the names of fields and headers. Set `EraseRequest.anywhere` too."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, glob patterns or `@logs`. They also select deleted topics."""
@@ -46,10 +49,11 @@ class PlanErasureRequest(_message.Message):
         query: _builtins.str = ...,
         since_ms: _builtins.int | None = ...,
         until_ms: _builtins.int | None = ...,
+        anywhere: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "query", b"query", "since_ms", b"since_ms", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "anywhere", b"anywhere", "query", b"query", "since_ms", b"since_ms", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -127,10 +131,13 @@ class ErasurePlan(_message.Message):
     ALERT_COUNT_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     UNSCANNED_TOPICS_FIELD_NUMBER: _builtins.int
+    FURTHER_RECORD_COUNT_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.bytes
     """Identifies the plan for `Erase`."""
     alert_count: _builtins.int
     """Number of records in the alert topics whose group values match the query. They are erased too."""
+    further_record_count: _builtins.int
+    """Number of further records that `anywhere` would match. Unset: a broker of version 0.4.0 took part, which cannot count them."""
     @_builtins.property
     def record_counts(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Number of matching records by topic name, for every selected topic."""
@@ -161,12 +168,15 @@ class ErasurePlan(_message.Message):
         alert_count: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         unscanned_topics: _abc.Iterable[_builtins.str] | None = ...,
+        further_record_count: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alert_count", b"alert_count", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "alert_count", b"alert_count", "further_record_count", b"further_record_count", "plan_id", b"plan_id", "record_counts", b"record_counts", "samples", b"samples", "set_aside_folders", b"set_aside_folders", "unscanned_topics", b"unscanned_topics", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
+    _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__further_record_count) -> _WhichOneofReturnType__further_record_count | None: ...
 
 Global___ErasurePlan: _TypeAlias = ErasurePlan  # noqa: Y015
 
@@ -204,8 +214,11 @@ class EraseRequest(_message.Message):
 
     PLAN_ID_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
+    ANYWHERE_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.bytes
     """`ErasurePlan.plan_id`."""
+    anywhere: _builtins.bool
+    """As in the plan's request. Version 0.4.0 ignores it there, but rejects it here."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The keys of `ErasurePlan.record_counts`."""
@@ -215,10 +228,11 @@ class EraseRequest(_message.Message):
         *,
         plan_id: _builtins.bytes = ...,
         topics: _abc.Iterable[_builtins.str] | None = ...,
+        anywhere: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["plan_id", b"plan_id", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anywhere", b"anywhere", "plan_id", b"plan_id", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -309,6 +323,7 @@ class ErasureStatus(_message.Message):
     RESTORED_BACKUP_FIELD_NUMBER: _builtins.int
     MISSED_ALERTS_FIELD_NUMBER: _builtins.int
     IS_INHERITED_FIELD_NUMBER: _builtins.int
+    OLD_VERSIONS_URL_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """Increases with each erasure."""
     created_ms: _builtins.int
@@ -324,9 +339,11 @@ class ErasureStatus(_message.Message):
     restored_backup: _builtins.str
     """URL of the backup that the cluster was restored from, if that backup is older than the erasure."""
     missed_alerts: _builtins.bool
-    """True if a broker lost the query before it had erased the matching alert groups. Only a new erasure can remove them."""
+    """True if a broker of version 0.4.0 lost the query before it had erased the alert groups. Only a new erasure can remove them."""
     is_inherited: _builtins.bool
     """True if the erasure began in the cluster that this one was restored from, whose other backups are unknown here."""
+    old_versions_url: _builtins.str
+    """URL of the archive, if the erasure is incomplete only because the bucket keeps old versions of the replaced objects."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of its topics, except those deleted long ago."""
@@ -354,10 +371,11 @@ class ErasureStatus(_message.Message):
         restored_backup: _builtins.str = ...,
         missed_alerts: _builtins.bool = ...,
         is_inherited: _builtins.bool = ...,
+        old_versions_url: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "is_inherited", b"is_inherited", "missed_alerts", b"missed_alerts", "number", b"number", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "created_ms", b"created_ms", "is_complete", b"is_complete", "is_inherited", b"is_inherited", "missed_alerts", b"missed_alerts", "number", b"number", "old_versions_url", b"old_versions_url", "record_count", b"record_count", "restored_backup", b"restored_backup", "separate_backups", b"separate_backups", "topics", b"topics", "unfinished_brokers", b"unfinished_brokers", "waits_for_backup", b"waits_for_backup"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -65,6 +65,9 @@ class FindMatchesResponse(_message.Message):
     RECORDS_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     UNSCANNED_LISTS_FIELD_NUMBER: _builtins.int
+    FURTHER_RECORD_COUNT_FIELD_NUMBER: _builtins.int
+    further_record_count: _builtins.int
+    """As in `ErasurePlan`. Version 0.4.0 leaves it unset, and ignores `anywhere`."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """All of them."""
@@ -83,12 +86,15 @@ class FindMatchesResponse(_message.Message):
         records: _erasure_service_pb2.ErasedRecords | None = ...,
         samples: _abc.Iterable[_search_service_pb2.SearchHit] | None = ...,
         unscanned_lists: _abc.Iterable[_builtins.str] | None = ...,
+        further_record_count: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["records", b"records"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["records", b"records", "samples", b"samples", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records", "samples", b"samples", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
+    _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__further_record_count) -> _WhichOneofReturnType__further_record_count | None: ...
 
 Global___FindMatchesResponse: _TypeAlias = FindMatchesResponse  # noqa: Y015
 
@@ -102,6 +108,8 @@ class FindAlertCopiesRequest(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     FORGET_FIELD_NUMBER: _builtins.int
     WERE_FOUND_FIELD_NUMBER: _builtins.int
+    STORE_NOTE_FIELD_NUMBER: _builtins.int
+    NOTE_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """`__alert_state` or `__alert_history`."""
     forget: _builtins.bool
@@ -112,6 +120,14 @@ class FindAlertCopiesRequest(_message.Message):
     def wanted(self) -> _erasure_service_pb2.PlanErasureRequest:
         """The query, the times, and the names of the erasure's topics."""
 
+    @_builtins.property
+    def store_note(self) -> Global___AlertErasureNote:
+        """Makes the evaluator complete this note, and store it in `__alert_state`. Version 0.4.0 ignores it."""
+
+    @_builtins.property
+    def note(self) -> Global___AlertErasureNote:
+        """Decides which groups are erased, in place of `wanted`."""
+
     def __init__(
         self,
         *,
@@ -119,10 +135,12 @@ class FindAlertCopiesRequest(_message.Message):
         topic: _builtins.str = ...,
         forget: _builtins.bool = ...,
         were_found: _builtins.bool = ...,
+        store_note: Global___AlertErasureNote | None = ...,
+        note: Global___AlertErasureNote | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["wanted", b"wanted"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["note", b"note", "store_note", b"store_note", "wanted", b"wanted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forget", b"forget", "topic", b"topic", "wanted", b"wanted", "were_found", b"were_found"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forget", b"forget", "note", b"note", "store_note", b"store_note", "topic", b"topic", "wanted", b"wanted", "were_found", b"were_found"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -137,8 +155,14 @@ class FindAlertCopiesResponse(_message.Message):
     RECORDS_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
     SIMILAR_FIELDS_FIELD_NUMBER: _builtins.int
+    HISTORY_END_OFFSET_FIELD_NUMBER: _builtins.int
+    IS_NOTED_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of matching rules or events."""
+    history_end_offset: _builtins.int
+    """The offset after the last scanned record of `__alert_history`."""
+    is_noted: _builtins.bool
+    """True if `store_note` was stored. An erasure that concerns no rule and no group needs no note."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """The records to erase."""
@@ -153,14 +177,64 @@ class FindAlertCopiesResponse(_message.Message):
         records: _erasure_service_pb2.ErasedRecords | None = ...,
         count: _builtins.int = ...,
         similar_fields: _abc.Iterable[_builtins.str] | None = ...,
+        history_end_offset: _builtins.int = ...,
+        is_noted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "records", b"records", "similar_fields", b"similar_fields"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "history_end_offset", b"history_end_offset", "is_noted", b"is_noted", "records", b"records", "similar_fields", b"similar_fields"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FindAlertCopiesResponse: _TypeAlias = FindAlertCopiesResponse  # noqa: Y015
+
+@_typing.final
+class AlertErasureNote(_message.Message):
+    """Lets the cluster erase alert groups without the query. It is stored in `__alert_state`, and says nothing about the erased values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ERASURE_ID_FIELD_NUMBER: _builtins.int
+    CREATED_MS_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    HISTORY_END_OFFSET_FIELD_NUMBER: _builtins.int
+    KEPT_GROUPS_FIELD_NUMBER: _builtins.int
+    erasure_id: _builtins.bytes
+    """The id of the erasure."""
+    created_ms: _builtins.int
+    """When it was confirmed, milliseconds since 1970 UTC."""
+    history_end_offset: _builtins.int
+    """The events from this offset on were not scanned."""
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of its topics."""
+
+    @_builtins.property
+    def history(self) -> _erasure_service_pb2.ErasedRecords:
+        """The matching events of `__alert_history`."""
+
+    @_builtins.property
+    def kept_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Digests of the groups in the state that do not match the query."""
+
+    def __init__(
+        self,
+        *,
+        erasure_id: _builtins.bytes = ...,
+        created_ms: _builtins.int = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+        history: _erasure_service_pb2.ErasedRecords | None = ...,
+        history_end_offset: _builtins.int = ...,
+        kept_groups: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["history", b"history"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_ms", b"created_ms", "erasure_id", b"erasure_id", "history", b"history", "history_end_offset", b"history_end_offset", "kept_groups", b"kept_groups", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlertErasureNote: _TypeAlias = AlertErasureNote  # noqa: Y015
 
 @_typing.final
 class StoreErasureRequest(_message.Message):
@@ -382,6 +456,7 @@ class DescribeErasingResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
     FOLLOW_UPS_FIELD_NUMBER: _builtins.int
+    MISSED_FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
     @_builtins.property
@@ -396,6 +471,10 @@ class DescribeErasingResponse(_message.Message):
     def follow_ups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The erasures whose copies in the alert topics it has yet to find."""
 
+    @_builtins.property
+    def missed_follow_ups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The erasures whose copies it cannot find as the evaluator, because they have neither a query nor a note."""
+
     def __init__(
         self,
         *,
@@ -403,10 +482,11 @@ class DescribeErasingResponse(_message.Message):
         problems: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
         backup_problem: _builtins.str = ...,
         follow_ups: _abc.Iterable[_builtins.int] | None = ...,
+        missed_follow_ups: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "follow_ups", b"follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "follow_ups", b"follow_ups", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

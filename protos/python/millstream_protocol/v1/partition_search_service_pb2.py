@@ -22,6 +22,7 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from millstream.v1 import broker_service_pb2 as millstream_dot_v1_dot_broker__service__pb2
 from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 from millstream.v1 import search_fields_pb2 as millstream_dot_v1_dot_search__fields__pb2
 from millstream.v1 import search_patterns_pb2 as millstream_dot_v1_dot_search__patterns__pb2
@@ -29,7 +30,7 @@ from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__se
 from millstream_protocol.v1 import standing_scan_pb2 as millstream__server_dot_v1_dot_standing__scan__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\x1a\"millstream/v1/search_service.proto\x1a(millstream_server/v1/standing_scan.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xd6\x02\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x14has_open_transaction\x18\x07 \x01(\x08\x12\x45\n\x0c\x65poch_starts\x18\x08 \x03(\x0b\x32/.millstream_server.v1.LogRange.EpochStartsEntry\x12\x11\n\trejection\x18\t \x01(\t\x1a\x32\n\x10\x45pochStartsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x42\x0c\n\n_newest_ms\"B\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\r\n\x05nanos\x18\x03 \x01(\r\"\xf8\x06\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCounting\x12\x11\n\tinterpret\x18\x10 \x01(\x08\x12\x15\n\rsort_by_nanos\x18\x11 \x01(\x08\x12\x0e\n\x06probes\x18\x12 \x03(\t\x12\x17\n\x0fprobe_hits_only\x18\x13 \x01(\x08\x12\x1c\n\x14probe_without_sample\x18\x14 \x01(\x08\x12\x16\n\x0eneeds_few_hits\x18\x15 \x01(\x08\x12\x0e\n\x06series\x18\x16 \x03(\t\x12\x13\n\x0bis_archived\x18\x17 \x01(\x08\x12;\n\nsignatures\x18# \x01(\x0b\x32\'.millstream_server.v1.SignatureCounting\x12\x35\n\x0blist_fields\x18\x1e \x01(\x0b\x32 .millstream.v1.ListFieldsRequest\x12\x1c\n\x14list_prefixed_fields\x18\x1f \x01(\x08\x12\x35\n\x08standing\x18( \x03(\x0b\x32#.millstream_server.v1.StandingCount\x12\x11\n\tis_urgent\x18) \x01(\x08\x12\x13\n\x0b\x66or_erasure\x18- \x01(\x08\x12\x31\n\x07\x65ntries\x18\x32 \x01(\x0b\x32 .millstream_server.v1.EntryTimes\x12\x0f\n\x07samples\x18\x33 \x01(\x0c\x12\x0f\n\x07streams\x18\x34 \x01(\x0c\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"4\n\nEntryTimes\x12\x13\n\x0bstart_nanos\x18\x01 \x01(\r\x12\x11\n\tend_nanos\x18\x02 \x01(\r\"p\n\x0cProbeResults\x12\x0f\n\x07matched\x18\x01 \x03(\t\x12\x10\n\x08\x65xcluded\x18\x02 \x03(\t\x12\x15\n\rsampled_lines\x18\x03 \x01(\r\x12\x0e\n\x06\x66ields\x18\x04 \x03(\t\x12\x16\n\x0enumeric_fields\x18\x05 \x03(\t\"\xf1\x07\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\x12\x14\n\x0cscan_version\x18\t \x01(\r\x12\x32\n\x06probes\x18\n \x01(\x0b\x32\".millstream_server.v1.ProbeResults\x12H\n\x08overlaps\x18\x0b \x03(\x0b\x32\x36.millstream_server.v1.SearchSpanResponse.OverlapsEntry\x12\x10\n\x08partials\x18\x0c \x03(\x0c\x12U\n\x0f\x65xcluded_counts\x18\r \x03(\x0b\x32<.millstream_server.v1.SearchSpanResponse.ExcludedCountsEntry\x12\x13\n\x0bhas_matches\x18\x0e \x01(\x08\x12\x30\n\x06usages\x18\x0f \x03(\x0b\x32 .millstream_server.v1.ValueUsage\x12\x17\n\x0f\x61rchive_failure\x18\x10 \x01(\t\x12\x38\n\nsignatures\x18# \x03(\x0b\x32$.millstream_server.v1.SignatureCount\x12\x33\n\x06\x66ields\x18\x1e \x01(\x0b\x32#.millstream_server.v1.ScannedFields\x12\x36\n\x08standing\x18( \x03(\x0b\x32$.millstream_server.v1.StandingResult\x12\x31\n\x07matched\x18- \x03(\x0b\x32 .millstream_server.v1.MatchedRun\x12\x11\n\tsplit_ids\x18. \x03(\t\x12\x0f\n\x07samples\x18\x33 \x01(\x0c\x12\x0f\n\x07streams\x18\x34 \x01(\x0c\x1a/\n\rOverlapsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a\x35\n\x13\x45xcludedCountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"L\n\nMatchedRun\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\r\"T\n\x11SignatureCounting\x12\x13\n\x0binterval_ms\x18\x01 \x01(\x04\x12\x19\n\x0cnew_since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0f\n\r_new_since_ms\"\xbb\x01\n\x0eSignatureCount\x12\r\n\x05level\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x10\n\x08\x66irst_ms\x18\x03 \x01(\x03\x12\x0f\n\x07last_ms\x18\x04 \x01(\x03\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x04\x12\x0e\n\x06\x63ounts\x18\x06 \x03(\x04\x12\x14\n\x0crecent_count\x18\x07 \x01(\x04\x12.\n\x07\x65xample\x18\x08 \x01(\x0b\x32\x1d.millstream.v1.PatternExample\"\x8c\x01\n\rScannedFields\x12\x32\n\x06\x66ields\x18\x01 \x03(\x0b\x32\".millstream_server.v1.ScannedField\x12\x13\n\x0btotal_lines\x18\x02 \x01(\x04\x12\x1b\n\x13\x64ropped_field_lines\x18\x03 \x01(\x04\x12\x15\n\runnamed_lines\x18\x04 \x01(\x04\"\x86\x02\n\x0cScannedField\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05lines\x18\x02 \x01(\x04\x12<\n\x05types\x18\x03 \x03(\x0b\x32-.millstream_server.v1.ScannedField.TypesEntry\x12\x14\n\x0cis_duplicate\x18\x04 \x01(\x08\x12\x11\n\tspellings\x18\x05 \x03(\t\x12\x0e\n\x06\x63ounts\x18\x06 \x03(\x04\x12\x1b\n\x13\x64ropped_value_lines\x18\x07 \x01(\x04\x12\x17\n\x0f\x64istinct_values\x18\x08 \x01(\x04\x1a,\n\nTypesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"<\n\nValueUsage\x12\x0c\n\x04used\x18\x01 \x01(\x04\x12\x0f\n\x07skipped\x18\x02 \x01(\x04\x12\x0f\n\x07\x65xample\x18\x03 \x01(\t\"\xa2\x01\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x1a\n\x12\x62ound_has_no_nanos\x18\x05 \x01(\x08\x12\x13\n\x0bis_archived\x18\x06 \x01(\x08\x42\x0b\n\t_bound_ms\"\x8a\x02\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x36\n\x07segment\x18\x07 \x01(\x0b\x32#.millstream_server.v1.SegmentSourceH\x00\x12;\n\x06sealed\x18\x08 \x01(\x0b\x32).millstream_server.v1.SealedSegmentSourceH\x00\x12?\n\x08\x61rchived\x18\t \x01(\x0b\x32+.millstream_server.v1.ArchivedSegmentSourceH\x00\x42\x08\n\x06sourceJ\x04\x08\x02\x10\x07\"7\n\x15\x41rchivedSegmentSource\x12\x0f\n\x07parquet\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x0c\"?\n\x13SealedSegmentSource\x12\x14\n\x0cparquet_path\x18\x01 \x01(\x0c\x12\x12\n\nindex_path\x18\x02 \x01(\x0c\"\xa7\x01\n\rSegmentSource\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x04 \x01(\x08\x12\x39\n\x07\x61\x62orted\x18\x05 \x03(\x0b\x32(.millstream_server.v1.SkippedTransaction\x12\x0e\n\x06\x66rames\x18\x06 \x01(\x0c\"V\n\x12SkippedTransaction\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x15\n\rmarker_offset\x18\x03 \x01(\x04\"\xcb\x01\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x12\x32\n\x07missing\x18\x04 \x01(\x0b\x32\x1f.millstream_server.v1.CacheMissH\x00\x12\x15\n\rneeds_refresh\x18\x03 \x01(\x08\x12\x13\n\x0bindex_error\x18\x05 \x01(\tB\t\n\x07outcome\".\n\tCacheMiss\x12\x0e\n\x06ranges\x18\x01 \x01(\x0c\x12\x11\n\tworker_us\x18\x02 \x01(\x04\"\xdf\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopic\x12\x15\n\rsort_by_nanos\x18\x07 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\x1a\"millstream/v1/search_service.proto\x1a(millstream_server/v1/standing_scan.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xd6\x02\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x14has_open_transaction\x18\x07 \x01(\x08\x12\x45\n\x0c\x65poch_starts\x18\x08 \x03(\x0b\x32/.millstream_server.v1.LogRange.EpochStartsEntry\x12\x11\n\trejection\x18\t \x01(\t\x1a\x32\n\x10\x45pochStartsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x42\x0c\n\n_newest_ms\"B\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\r\n\x05nanos\x18\x03 \x01(\r\"\xac\x07\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCounting\x12\x11\n\tinterpret\x18\x10 \x01(\x08\x12\x15\n\rsort_by_nanos\x18\x11 \x01(\x08\x12\x0e\n\x06probes\x18\x12 \x03(\t\x12\x17\n\x0fprobe_hits_only\x18\x13 \x01(\x08\x12\x1c\n\x14probe_without_sample\x18\x14 \x01(\x08\x12\x16\n\x0eneeds_few_hits\x18\x15 \x01(\x08\x12\x0e\n\x06series\x18\x16 \x03(\t\x12\x13\n\x0bis_archived\x18\x17 \x01(\x08\x12;\n\nsignatures\x18# \x01(\x0b\x32\'.millstream_server.v1.SignatureCounting\x12\x35\n\x0blist_fields\x18\x1e \x01(\x0b\x32 .millstream.v1.ListFieldsRequest\x12\x1c\n\x14list_prefixed_fields\x18\x1f \x01(\x08\x12\x35\n\x08standing\x18( \x03(\x0b\x32#.millstream_server.v1.StandingCount\x12\x11\n\tis_urgent\x18) \x01(\x08\x12\x13\n\x0b\x66or_erasure\x18- \x01(\x08\x12\x32\n\x06pieces\x18. \x01(\x0b\x32\".millstream_server.v1.PieceListing\x12\x31\n\x07\x65ntries\x18\x32 \x01(\x0b\x32 .millstream_server.v1.EntryTimes\x12\x0f\n\x07samples\x18\x33 \x01(\x0c\x12\x0f\n\x07streams\x18\x34 \x01(\x0c\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"4\n\nEntryTimes\x12\x13\n\x0bstart_nanos\x18\x01 \x01(\r\x12\x11\n\tend_nanos\x18\x02 \x01(\r\"p\n\x0cProbeResults\x12\x0f\n\x07matched\x18\x01 \x03(\t\x12\x10\n\x08\x65xcluded\x18\x02 \x03(\t\x12\x15\n\rsampled_lines\x18\x03 \x01(\r\x12\x0e\n\x06\x66ields\x18\x04 \x03(\t\x12\x16\n\x0enumeric_fields\x18\x05 \x03(\t\"\xc8\x08\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\x12\x14\n\x0cscan_version\x18\t \x01(\r\x12\x32\n\x06probes\x18\n \x01(\x0b\x32\".millstream_server.v1.ProbeResults\x12H\n\x08overlaps\x18\x0b \x03(\x0b\x32\x36.millstream_server.v1.SearchSpanResponse.OverlapsEntry\x12\x10\n\x08partials\x18\x0c \x03(\x0c\x12U\n\x0f\x65xcluded_counts\x18\r \x03(\x0b\x32<.millstream_server.v1.SearchSpanResponse.ExcludedCountsEntry\x12\x13\n\x0bhas_matches\x18\x0e \x01(\x08\x12\x30\n\x06usages\x18\x0f \x03(\x0b\x32 .millstream_server.v1.ValueUsage\x12\x17\n\x0f\x61rchive_failure\x18\x10 \x01(\t\x12\x38\n\nsignatures\x18# \x03(\x0b\x32$.millstream_server.v1.SignatureCount\x12\x33\n\x06\x66ields\x18\x1e \x01(\x0b\x32#.millstream_server.v1.ScannedFields\x12\x36\n\x08standing\x18( \x03(\x0b\x32$.millstream_server.v1.StandingResult\x12\x31\n\x07matched\x18- \x03(\x0b\x32 .millstream_server.v1.MatchedRun\x12\x31\n\x07\x66urther\x18/ \x03(\x0b\x32 .millstream_server.v1.MatchedRun\x12/\n\x06pieces\x18\x30 \x03(\x0b\x32\x1f.millstream_server.v1.LinePiece\x12\x0f\n\x07samples\x18\x33 \x01(\x0c\x12\x0f\n\x07streams\x18\x34 \x01(\x0c\x1a/\n\rOverlapsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a\x35\n\x13\x45xcludedCountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01J\x04\x08.\x10/\"$\n\x0cPieceListing\x12\x14\n\x0cwith_content\x18\x01 \x01(\x08\"b\n\tLinePiece\x12\x10\n\x08split_id\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12/\n\x06record\x18\x03 \x01(\x0b\x32\x1f.millstream.v1.SubscribedRecord\"<\n\nSplitLines\x12.\n\x05lines\x18\x01 \x03(\x0b\x32\x1f.millstream_server.v1.SplitLine\"<\n\tSplitLine\x12/\n\x06pieces\x18\x01 \x03(\x0b\x32\x1f.millstream.v1.SubscribedRecord\"$\n\x11SplitLineFindings\x12\x0f\n\x07reaches\x18\x01 \x03(\x0c\"L\n\nMatchedRun\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\r\"T\n\x11SignatureCounting\x12\x13\n\x0binterval_ms\x18\x01 \x01(\x04\x12\x19\n\x0cnew_since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0f\n\r_new_since_ms\"\xbb\x01\n\x0eSignatureCount\x12\r\n\x05level\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x10\n\x08\x66irst_ms\x18\x03 \x01(\x03\x12\x0f\n\x07last_ms\x18\x04 \x01(\x03\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x04\x12\x0e\n\x06\x63ounts\x18\x06 \x03(\x04\x12\x14\n\x0crecent_count\x18\x07 \x01(\x04\x12.\n\x07\x65xample\x18\x08 \x01(\x0b\x32\x1d.millstream.v1.PatternExample\"\x8c\x01\n\rScannedFields\x12\x32\n\x06\x66ields\x18\x01 \x03(\x0b\x32\".millstream_server.v1.ScannedField\x12\x13\n\x0btotal_lines\x18\x02 \x01(\x04\x12\x1b\n\x13\x64ropped_field_lines\x18\x03 \x01(\x04\x12\x15\n\runnamed_lines\x18\x04 \x01(\x04\"\x86\x02\n\x0cScannedField\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05lines\x18\x02 \x01(\x04\x12<\n\x05types\x18\x03 \x03(\x0b\x32-.millstream_server.v1.ScannedField.TypesEntry\x12\x14\n\x0cis_duplicate\x18\x04 \x01(\x08\x12\x11\n\tspellings\x18\x05 \x03(\t\x12\x0e\n\x06\x63ounts\x18\x06 \x03(\x04\x12\x1b\n\x13\x64ropped_value_lines\x18\x07 \x01(\x04\x12\x17\n\x0f\x64istinct_values\x18\x08 \x01(\x04\x1a,\n\nTypesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"<\n\nValueUsage\x12\x0c\n\x04used\x18\x01 \x01(\x04\x12\x0f\n\x07skipped\x18\x02 \x01(\x04\x12\x0f\n\x07\x65xample\x18\x03 \x01(\t\"\xa2\x01\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x1a\n\x12\x62ound_has_no_nanos\x18\x05 \x01(\x08\x12\x13\n\x0bis_archived\x18\x06 \x01(\x08\x42\x0b\n\t_bound_ms\"\xc3\x02\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x36\n\x07segment\x18\x07 \x01(\x0b\x32#.millstream_server.v1.SegmentSourceH\x00\x12;\n\x06sealed\x18\x08 \x01(\x0b\x32).millstream_server.v1.SealedSegmentSourceH\x00\x12?\n\x08\x61rchived\x18\t \x01(\x0b\x32+.millstream_server.v1.ArchivedSegmentSourceH\x00\x12\x37\n\x0bsplit_lines\x18\n \x01(\x0b\x32 .millstream_server.v1.SplitLinesH\x00\x42\x08\n\x06sourceJ\x04\x08\x02\x10\x07\"7\n\x15\x41rchivedSegmentSource\x12\x0f\n\x07parquet\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x0c\"?\n\x13SealedSegmentSource\x12\x14\n\x0cparquet_path\x18\x01 \x01(\x0c\x12\x12\n\nindex_path\x18\x02 \x01(\x0c\"\xa7\x01\n\rSegmentSource\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x04 \x01(\x08\x12\x39\n\x07\x61\x62orted\x18\x05 \x03(\x0b\x32(.millstream_server.v1.SkippedTransaction\x12\x0e\n\x06\x66rames\x18\x06 \x01(\x0c\"V\n\x12SkippedTransaction\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x15\n\rmarker_offset\x18\x03 \x01(\x04\"\x88\x02\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x12\x32\n\x07missing\x18\x04 \x01(\x0b\x32\x1f.millstream_server.v1.CacheMissH\x00\x12;\n\x08\x66indings\x18\x06 \x01(\x0b\x32\'.millstream_server.v1.SplitLineFindingsH\x00\x12\x15\n\rneeds_refresh\x18\x03 \x01(\x08\x12\x13\n\x0bindex_error\x18\x05 \x01(\tB\t\n\x07outcome\".\n\tCacheMiss\x12\x0e\n\x06ranges\x18\x01 \x01(\x0c\x12\x11\n\tworker_us\x18\x02 \x01(\x04\"\xdf\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopic\x12\x15\n\rsort_by_nanos\x18\x07 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -48,66 +49,76 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['GetLogRanges']._serialized_options = b'\220\002\001'
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['SearchSpan']._loaded_options = None
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['SearchSpan']._serialized_options = b'\220\002\001'
-  _globals['_GETLOGRANGESREQUEST']._serialized_start=255
-  _globals['_GETLOGRANGESREQUEST']._serialized_end=337
-  _globals['_SEARCHEDPARTITION']._serialized_start=339
-  _globals['_SEARCHEDPARTITION']._serialized_end=395
-  _globals['_GETLOGRANGESRESPONSE']._serialized_start=397
-  _globals['_GETLOGRANGESRESPONSE']._serialized_end=467
-  _globals['_LOGRANGE']._serialized_start=470
-  _globals['_LOGRANGE']._serialized_end=812
-  _globals['_LOGRANGE_EPOCHSTARTSENTRY']._serialized_start=748
-  _globals['_LOGRANGE_EPOCHSTARTSENTRY']._serialized_end=798
-  _globals['_HITPOSITION']._serialized_start=814
-  _globals['_HITPOSITION']._serialized_end=880
-  _globals['_SEARCHSPANREQUEST']._serialized_start=883
-  _globals['_SEARCHSPANREQUEST']._serialized_end=1771
-  _globals['_ENTRYTIMES']._serialized_start=1773
-  _globals['_ENTRYTIMES']._serialized_end=1825
-  _globals['_PROBERESULTS']._serialized_start=1827
-  _globals['_PROBERESULTS']._serialized_end=1939
-  _globals['_SEARCHSPANRESPONSE']._serialized_start=1942
-  _globals['_SEARCHSPANRESPONSE']._serialized_end=2951
-  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_start=2849
-  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_end=2896
-  _globals['_SEARCHSPANRESPONSE_EXCLUDEDCOUNTSENTRY']._serialized_start=2898
-  _globals['_SEARCHSPANRESPONSE_EXCLUDEDCOUNTSENTRY']._serialized_end=2951
-  _globals['_MATCHEDRUN']._serialized_start=2953
-  _globals['_MATCHEDRUN']._serialized_end=3029
-  _globals['_SIGNATURECOUNTING']._serialized_start=3031
-  _globals['_SIGNATURECOUNTING']._serialized_end=3115
-  _globals['_SIGNATURECOUNT']._serialized_start=3118
-  _globals['_SIGNATURECOUNT']._serialized_end=3305
-  _globals['_SCANNEDFIELDS']._serialized_start=3308
-  _globals['_SCANNEDFIELDS']._serialized_end=3448
-  _globals['_SCANNEDFIELD']._serialized_start=3451
-  _globals['_SCANNEDFIELD']._serialized_end=3713
-  _globals['_SCANNEDFIELD_TYPESENTRY']._serialized_start=3669
-  _globals['_SCANNEDFIELD_TYPESENTRY']._serialized_end=3713
-  _globals['_VALUEUSAGE']._serialized_start=3715
-  _globals['_VALUEUSAGE']._serialized_end=3775
-  _globals['_REMAININGSPAN']._serialized_start=3778
-  _globals['_REMAININGSPAN']._serialized_end=3940
-  _globals['_SCANTASK']._serialized_start=3943
-  _globals['_SCANTASK']._serialized_end=4209
-  _globals['_ARCHIVEDSEGMENTSOURCE']._serialized_start=4211
-  _globals['_ARCHIVEDSEGMENTSOURCE']._serialized_end=4266
-  _globals['_SEALEDSEGMENTSOURCE']._serialized_start=4268
-  _globals['_SEALEDSEGMENTSOURCE']._serialized_end=4331
-  _globals['_SEGMENTSOURCE']._serialized_start=4334
-  _globals['_SEGMENTSOURCE']._serialized_end=4501
-  _globals['_SKIPPEDTRANSACTION']._serialized_start=4503
-  _globals['_SKIPPEDTRANSACTION']._serialized_end=4589
-  _globals['_SCANRESULT']._serialized_start=4592
-  _globals['_SCANRESULT']._serialized_end=4795
-  _globals['_CACHEMISS']._serialized_start=4797
-  _globals['_CACHEMISS']._serialized_end=4843
-  _globals['_SEARCHCURSOR']._serialized_start=4846
-  _globals['_SEARCHCURSOR']._serialized_end=5069
-  _globals['_CURSORTOPIC']._serialized_start=5071
-  _globals['_CURSORTOPIC']._serialized_end=5175
-  _globals['_CURSORPARTITION']._serialized_start=5178
-  _globals['_CURSORPARTITION']._serialized_end=5344
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=5347
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=5581
+  _globals['_GETLOGRANGESREQUEST']._serialized_start=291
+  _globals['_GETLOGRANGESREQUEST']._serialized_end=373
+  _globals['_SEARCHEDPARTITION']._serialized_start=375
+  _globals['_SEARCHEDPARTITION']._serialized_end=431
+  _globals['_GETLOGRANGESRESPONSE']._serialized_start=433
+  _globals['_GETLOGRANGESRESPONSE']._serialized_end=503
+  _globals['_LOGRANGE']._serialized_start=506
+  _globals['_LOGRANGE']._serialized_end=848
+  _globals['_LOGRANGE_EPOCHSTARTSENTRY']._serialized_start=784
+  _globals['_LOGRANGE_EPOCHSTARTSENTRY']._serialized_end=834
+  _globals['_HITPOSITION']._serialized_start=850
+  _globals['_HITPOSITION']._serialized_end=916
+  _globals['_SEARCHSPANREQUEST']._serialized_start=919
+  _globals['_SEARCHSPANREQUEST']._serialized_end=1859
+  _globals['_ENTRYTIMES']._serialized_start=1861
+  _globals['_ENTRYTIMES']._serialized_end=1913
+  _globals['_PROBERESULTS']._serialized_start=1915
+  _globals['_PROBERESULTS']._serialized_end=2027
+  _globals['_SEARCHSPANRESPONSE']._serialized_start=2030
+  _globals['_SEARCHSPANRESPONSE']._serialized_end=3126
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_start=3018
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_end=3065
+  _globals['_SEARCHSPANRESPONSE_EXCLUDEDCOUNTSENTRY']._serialized_start=3067
+  _globals['_SEARCHSPANRESPONSE_EXCLUDEDCOUNTSENTRY']._serialized_end=3120
+  _globals['_PIECELISTING']._serialized_start=3128
+  _globals['_PIECELISTING']._serialized_end=3164
+  _globals['_LINEPIECE']._serialized_start=3166
+  _globals['_LINEPIECE']._serialized_end=3264
+  _globals['_SPLITLINES']._serialized_start=3266
+  _globals['_SPLITLINES']._serialized_end=3326
+  _globals['_SPLITLINE']._serialized_start=3328
+  _globals['_SPLITLINE']._serialized_end=3388
+  _globals['_SPLITLINEFINDINGS']._serialized_start=3390
+  _globals['_SPLITLINEFINDINGS']._serialized_end=3426
+  _globals['_MATCHEDRUN']._serialized_start=3428
+  _globals['_MATCHEDRUN']._serialized_end=3504
+  _globals['_SIGNATURECOUNTING']._serialized_start=3506
+  _globals['_SIGNATURECOUNTING']._serialized_end=3590
+  _globals['_SIGNATURECOUNT']._serialized_start=3593
+  _globals['_SIGNATURECOUNT']._serialized_end=3780
+  _globals['_SCANNEDFIELDS']._serialized_start=3783
+  _globals['_SCANNEDFIELDS']._serialized_end=3923
+  _globals['_SCANNEDFIELD']._serialized_start=3926
+  _globals['_SCANNEDFIELD']._serialized_end=4188
+  _globals['_SCANNEDFIELD_TYPESENTRY']._serialized_start=4144
+  _globals['_SCANNEDFIELD_TYPESENTRY']._serialized_end=4188
+  _globals['_VALUEUSAGE']._serialized_start=4190
+  _globals['_VALUEUSAGE']._serialized_end=4250
+  _globals['_REMAININGSPAN']._serialized_start=4253
+  _globals['_REMAININGSPAN']._serialized_end=4415
+  _globals['_SCANTASK']._serialized_start=4418
+  _globals['_SCANTASK']._serialized_end=4741
+  _globals['_ARCHIVEDSEGMENTSOURCE']._serialized_start=4743
+  _globals['_ARCHIVEDSEGMENTSOURCE']._serialized_end=4798
+  _globals['_SEALEDSEGMENTSOURCE']._serialized_start=4800
+  _globals['_SEALEDSEGMENTSOURCE']._serialized_end=4863
+  _globals['_SEGMENTSOURCE']._serialized_start=4866
+  _globals['_SEGMENTSOURCE']._serialized_end=5033
+  _globals['_SKIPPEDTRANSACTION']._serialized_start=5035
+  _globals['_SKIPPEDTRANSACTION']._serialized_end=5121
+  _globals['_SCANRESULT']._serialized_start=5124
+  _globals['_SCANRESULT']._serialized_end=5388
+  _globals['_CACHEMISS']._serialized_start=5390
+  _globals['_CACHEMISS']._serialized_end=5436
+  _globals['_SEARCHCURSOR']._serialized_start=5439
+  _globals['_SEARCHCURSOR']._serialized_end=5662
+  _globals['_CURSORTOPIC']._serialized_start=5664
+  _globals['_CURSORTOPIC']._serialized_end=5768
+  _globals['_CURSORPARTITION']._serialized_start=5771
+  _globals['_CURSORPARTITION']._serialized_end=5937
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=5940
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=6174
 # @@protoc_insertion_point(module_scope)

@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
@@ -240,6 +241,7 @@ class SearchSpanRequest(_message.Message):
     STANDING_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     FOR_ERASURE_FIELD_NUMBER: _builtins.int
+    PIECES_FIELD_NUMBER: _builtins.int
     ENTRIES_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     STREAMS_FIELD_NUMBER: _builtins.int
@@ -320,6 +322,10 @@ class SearchSpanRequest(_message.Message):
         """Count the chunk for these queries instead of `query`, from its end to its start."""
 
     @_builtins.property
+    def pieces(self) -> Global___PieceListing:
+        """With `for_erasure`: return the matches that are pieces of split lines, which are otherwise left out."""
+
+    @_builtins.property
     def entries(self) -> Global___EntryTimes:
         """Return each hit of a LogQL query as an `Entry` in MessagePack, in place of its value, and sort by the entry's time."""
 
@@ -355,13 +361,14 @@ class SearchSpanRequest(_message.Message):
         standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
         is_urgent: _builtins.bool = ...,
         for_erasure: _builtins.bool = ...,
+        pieces: Global___PieceListing | None = ...,
         entries: Global___EntryTimes | None = ...,
         samples: _builtins.bytes = ...,
         streams: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "entries", b"entries", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "entries", b"entries", "list_fields", b"list_fields", "pieces", b"pieces", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "entries", b"entries", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "samples", b"samples", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "entries", b"entries", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "pieces", b"pieces", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "samples", b"samples", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -512,7 +519,8 @@ class SearchSpanResponse(_message.Message):
     FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     MATCHED_FIELD_NUMBER: _builtins.int
-    SPLIT_IDS_FIELD_NUMBER: _builtins.int
+    FURTHER_FIELD_NUMBER: _builtins.int
+    PIECES_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     STREAMS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
@@ -590,8 +598,12 @@ class SearchSpanResponse(_message.Message):
         """The result for `SearchSpanRequest.for_erasure`."""
 
     @_builtins.property
-    def split_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The ids of the split lines that have a piece in `matched`."""
+    def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The records that only an erasure with `anywhere` would match."""
+
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[Global___LinePiece]:
+        """The result for `SearchSpanRequest.pieces`."""
 
     def __init__(
         self,
@@ -616,17 +628,144 @@ class SearchSpanResponse(_message.Message):
         fields: Global___ScannedFields | None = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
         matched: _abc.Iterable[Global___MatchedRun] | None = ...,
-        split_ids: _abc.Iterable[_builtins.str] | None = ...,
+        further: _abc.Iterable[Global___MatchedRun] | None = ...,
+        pieces: _abc.Iterable[Global___LinePiece] | None = ...,
         samples: _builtins.bytes = ...,
         streams: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_ids", b"split_ids", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "further", b"further", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "pieces", b"pieces", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SearchSpanResponse: _TypeAlias = SearchSpanResponse  # noqa: Y015
+
+@_typing.final
+class PieceListing(_message.Message):
+    """How to list the pieces of split lines."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WITH_CONTENT_FIELD_NUMBER: _builtins.int
+    with_content: _builtins.bool
+    """Also return their keys, values and headers."""
+    def __init__(
+        self,
+        *,
+        with_content: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_content", b"with_content"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PieceListing: _TypeAlias = PieceListing  # noqa: Y015
+
+@_typing.final
+class LinePiece(_message.Message):
+    """A record that is a piece of a split line."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPLIT_ID_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    RECORD_FIELD_NUMBER: _builtins.int
+    split_id: _builtins.str
+    """The id of the line."""
+    size_bytes: _builtins.int
+    """The size of the key, the value and the headers."""
+    @_builtins.property
+    def record(self) -> _broker_service_pb2.SubscribedRecord:
+        """The record, perhaps without its content."""
+
+    def __init__(
+        self,
+        *,
+        split_id: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        record: _broker_service_pb2.SubscribedRecord | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record", "size_bytes", b"size_bytes", "split_id", b"split_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LinePiece: _TypeAlias = LinePiece  # noqa: Y015
+
+@_typing.final
+class SplitLines(_message.Message):
+    """Split lines, on which a worker tries the query of an erasure."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___SplitLine]:
+        """The lines."""
+
+    def __init__(
+        self,
+        *,
+        lines: _abc.Iterable[Global___SplitLine] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLines: _TypeAlias = SplitLines  # noqa: Y015
+
+@_typing.final
+class SplitLine(_message.Message):
+    """Consecutive pieces of one line."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PIECES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[_broker_service_pb2.SubscribedRecord]:
+        """The pieces, in their order."""
+
+    def __init__(
+        self,
+        *,
+        pieces: _abc.Iterable[_broker_service_pb2.SubscribedRecord] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pieces", b"pieces"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLine: _TypeAlias = SplitLine  # noqa: Y015
+
+@_typing.final
+class SplitLineFindings(_message.Message):
+    """The result for `SplitLines`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REACHES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def reaches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """For each line, one `Reach` for each term of the query."""
+
+    def __init__(
+        self,
+        *,
+        reaches: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reaches", b"reaches"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLineFindings: _TypeAlias = SplitLineFindings  # noqa: Y015
 
 @_typing.final
 class MatchedRun(_message.Message):
@@ -936,6 +1075,7 @@ class ScanTask(_message.Message):
     SEGMENT_FIELD_NUMBER: _builtins.int
     SEALED_FIELD_NUMBER: _builtins.int
     ARCHIVED_FIELD_NUMBER: _builtins.int
+    SPLIT_LINES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def request(self) -> Global___SearchSpanRequest:
         """The chunk."""
@@ -952,6 +1092,10 @@ class ScanTask(_message.Message):
     def archived(self) -> Global___ArchivedSegmentSource:
         """In an archived segment, of which the broker has cached some ranges."""
 
+    @_builtins.property
+    def split_lines(self) -> Global___SplitLines:
+        """In the task. Only the request's topic and query apply."""
+
     def __init__(
         self,
         *,
@@ -959,12 +1103,13 @@ class ScanTask(_message.Message):
         segment: Global___SegmentSource | None = ...,
         sealed: Global___SealedSegmentSource | None = ...,
         archived: Global___ArchivedSegmentSource | None = ...,
+        split_lines: Global___SplitLines | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archived", b"archived", "request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source", "split_lines", b"split_lines"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived"]  # noqa: Y015
+    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed", "archived", "split_lines"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_source) -> _WhichOneofReturnType_source | None: ...
 
@@ -1105,6 +1250,7 @@ class ScanResult(_message.Message):
     RESPONSE_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
     NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
     INDEX_ERROR_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
@@ -1121,20 +1267,25 @@ class ScanResult(_message.Message):
     def missing(self) -> Global___CacheMiss:
         """The broker must download parts of an archived segment, and repeat the task."""
 
+    @_builtins.property
+    def findings(self) -> Global___SplitLineFindings:
+        """The result for `ScanTask.split_lines`."""
+
     def __init__(
         self,
         *,
         response: Global___SearchSpanResponse | None = ...,
         unreadable: _builtins.str = ...,
         missing: Global___CacheMiss | None = ...,
+        findings: Global___SplitLineFindings | None = ...,
         needs_refresh: _builtins.bool = ...,
         index_error: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "missing", b"missing", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index_error", b"index_error", "missing", b"missing", "needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index_error", b"index_error", "missing", b"missing", "needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing"]  # noqa: Y015
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable", "missing", "findings"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
 

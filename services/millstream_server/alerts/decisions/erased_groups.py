@@ -3,7 +3,9 @@
 Alerts store no lines, but they do store the values of the fields that a rule groups by.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from hashlib import blake2b
 
 import msgspec
 
@@ -16,41 +18,40 @@ from millstream_server.logs.queries.language.parser import parse_query, required
 _EXAMPLES = ", such as "
 
 
-class ErasedGroups:
-    """A group is erased if a line that has only the group's fields matches the query."""
+class ErasedGroups(ABC):
+    """The groups that an erasure removes. It remembers the groups that it has judged."""
 
-    def __init__(self, query: str, reads_erased: Callable[[tuple[str, ...]], bool]) -> None:
+    def __init__(self, reads_erased: Callable[[tuple[str, ...]], bool]) -> None:
         """``reads_erased`` returns True if a rule's topics include one of the erasure's."""
-        term = parse_query(query)
-        assert term is not None
-        self._term = term
-        self._parts = [part for _, part in required_terms(query)]
         self._reads_erased = reads_erased
+        #: The digests of the groups that stay, and of those that go.
+        self.kept: set[int] = set()
+        self.erased: set[int] = set()
         #: The fields of the groups that matched only a part of the query.
         self.similar_fields: set[str] = set()
 
-    def has_group(self, topics: Sequence[str], group: Mapping[str, str | list[str]]) -> bool:
+    @abstractmethod
+    def _is_erased(self, group: Mapping[str, str]) -> bool: ...
+
+    @abstractmethod
+    def _has_erased_example(self, examples: str) -> bool: ...
+
+    def has_group(self, topics: Sequence[str], group: Mapping[str, str]) -> bool:
         """Return True if this group of a rule with these topics is erased."""
         if not group or not self._reads_erased(tuple(topics)):
             return False
-        line = Line("", None, msgspec.json.encode(dict(group)), ())
-        # A negation matches without any text, and says nothing about the group.
-        if self._term.matches(line) and any(self._term.matched_texts(line)):
-            return True
-        if any(part.matches(line) and any(part.matched_texts(line)) for part in self._parts):
-            self.similar_fields.update(group)
-        return False
+        return self._remember(_group_digest(group), is_erased=self._is_erased(group))
 
     def has_example(self, topics: Sequence[str], message: str) -> bool:
-        """Return True if the message of an overflow names an erased group. It does not say which
-        field a value belongs to, so each field of the query gets all values."""
+        """Return True if the message of an overflow names an erased group."""
         examples = message.partition(_EXAMPLES)[2]
-        if not examples:
+        if not examples or not self._reads_erased(tuple(topics)):
             return False
-        groups = examples.split(", ")
-        values = {examples, *groups, *(value for group in groups for value in group.split("/"))}
-        fields = [condition.field.name for condition in self._term.conditions()] or ["group"]
-        return self.has_group(topics, dict.fromkeys(fields, sorted(values)))
+        return self._remember(_digest(examples), is_erased=self._has_erased_example(examples))
+
+    def _remember(self, digest: int, *, is_erased: bool) -> bool:
+        (self.erased if is_erased else self.kept).add(digest)
+        return is_erased
 
     def has_alert(self, rule: Rule, alert: Alert) -> bool:
         """Return True if an alert has a value of an erased group."""
@@ -77,3 +78,60 @@ class ErasedGroups:
             state.overflow.message = state.overflow.message.partition(_EXAMPLES)[0]
             count += 1
         return count
+
+
+class MatchingGroups(ErasedGroups):
+    """A group is erased if a line that has only the group's fields matches the query."""
+
+    def __init__(self, query: str, reads_erased: Callable[[tuple[str, ...]], bool]) -> None:
+        super().__init__(reads_erased)
+        term = parse_query(query)
+        assert term is not None
+        self._term = term
+        self._parts = [part for _, part in required_terms(query)]
+
+    def _is_erased(self, group: Mapping[str, str | list[str]]) -> bool:
+        line = Line("", None, msgspec.json.encode(dict(group)), ())
+        # A negation matches without any text, and says nothing about the group.
+        if self._term.matches(line) and any(self._term.matched_texts(line)):
+            return True
+        if any(part.matches(line) and any(part.matched_texts(line)) for part in self._parts):
+            self.similar_fields.update(group)
+        return False
+
+    def _has_erased_example(self, examples: str) -> bool:
+        """The examples do not name their fields, so each field of the query gets all values."""
+        groups = examples.split(", ")
+        values = {examples, *groups, *(value for group in groups for value in group.split("/"))}
+        fields = [condition.field.name for condition in self._term.conditions()] or ["group"]
+        return self._is_erased(dict.fromkeys(fields, sorted(values)))
+
+
+class UnknownGroups(ErasedGroups):
+    """Takes the place of a query that is lost. A group is erased unless the query has kept it.
+
+    Digests of the erased groups would be smaller, but would let anybody test guesses of the secret.
+    They would also miss the groups that the evaluator found in the lines after the confirmation.
+    """
+
+    def __init__(
+        self, known: Iterable[int], reads_erased: Callable[[tuple[str, ...]], bool]
+    ) -> None:
+        """``known`` is ``MatchingGroups.kept``."""
+        super().__init__(reads_erased)
+        self._known = set(known)
+
+    def _is_erased(self, group: Mapping[str, str]) -> bool:
+        return _group_digest(group) not in self._known
+
+    def _has_erased_example(self, examples: str) -> bool:
+        return _digest(examples) not in self._known
+
+
+def _group_digest(group: Mapping[str, str]) -> int:
+    return _digest(sorted(group.items()))
+
+
+def _digest(value: object) -> int:
+    """Return a digest that stays the same in later releases, because notes store it."""
+    return int.from_bytes(blake2b(msgspec.json.encode(value), digest_size=8).digest())

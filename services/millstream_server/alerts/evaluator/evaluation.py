@@ -207,6 +207,13 @@ class Evaluation(Collector):
 
         return await find_copies(self._context, request, self._forget)
 
+    async def erasure_note(self, erasure_id: bytes) -> erasure_pb.AlertErasureNote | None:
+        """Return the note of an erasure, if it has one. Raises ServiceError."""
+        from millstream_server.alerts.evaluator.copies import read_note
+
+        self._own_term().describe()  # Only a loaded term knows that all notes are committed.
+        return await read_note(self._context, erasure_id)
+
     async def _forget(self, groups: "ErasedGroups") -> int:
         """Begin a new term, which also drops the windows and sample lines in memory."""
         async with self._forgetting:

@@ -19,6 +19,7 @@ from millstream_server.alerts.evaluator.publisher import Publisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.owners import owner_caller
 from millstream_server.alerts.permissions import Permissions
+from millstream_server.alerts.storage.erasure_notes import ErasureNotes
 from millstream_server.alerts.storage.ledger import Ledger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.logs.queries.standing.service import StandingQueries
@@ -133,12 +134,19 @@ class Term:
         log = self._context.state_log
         await log.append([(FENCE, None)], self._epoch)
         offsets = log.offsets()
+        notes = ErasureNotes()
         async for records in log.read(offsets):
-            self._ledger.restore((record.key, record.value or None) for record in records)
+            stored = [(record.key, record.value or None) for record in records]
+            self._ledger.restore(stored)
+            notes.restore(stored)
         if self._erased is not None:
             self._ledger.forget(self._erased)
             for batch in self._ledger.take_write().batches:
                 await log.append(batch, self._epoch)
+            erasures = self._context.cluster.image.backups.erasures.values()
+            begun_ids = {erasure.erasure_id for erasure in erasures}
+            for note in notes.carried_over(begun_ids, self._erased.erased, self._clock.wall_ms()):
+                await log.append([note], self._epoch)
             self._erased, self.obsolete_end = None, offsets.stop
         self.publisher.release(sorted(self._ledger.events), ())
         self._is_loaded = True

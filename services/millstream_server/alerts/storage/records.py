@@ -1,7 +1,7 @@
 """The format of ``__alert_state``. No I/O.
 
 A key is ``rule/ID``, ``event/NUMBER``, ``checkpoint`` or ``fence``. A value is one byte with the
-format's version, followed by MessagePack.
+format's version, followed by MessagePack. ``erasure_notes`` describes one more kind of record.
 """
 
 from typing import TypeVar

@@ -38,6 +38,8 @@ class _SourceReadError(Exception):
 class BucketStore(ObjectStore):
     """A prefix in a bucket. obstore signs, hashes and sends on its own threads, without the GIL."""
 
+    supports_versions = True
+
     def __init__(
         self,
         url: str,
@@ -149,6 +151,18 @@ class BucketStore(ObjectStore):
     async def _size(self, key: str) -> int:
         meta = await self._clients.send(Request.READ, lambda client, _: client.head_async(key))
         return meta["size"]
+
+    async def _version(self, key: str) -> str:
+        meta = await self._clients.send(Request.READ, lambda client, _: client.head_async(key))
+        version = meta["version"] or ""
+        return "" if version == "null" else version
+
+    async def _read_version(self, key: str, version: str) -> bytes:
+        async def read(client: Client, _: object) -> bytes:
+            response = await client.get_async(key, options={"version": version})
+            return bytes(await response.bytes_async())
+
+        return await self._clients.send(Request.READ, read)
 
     async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
         stream: AsyncIterator[Sequence[ObjectMeta]] | None = None

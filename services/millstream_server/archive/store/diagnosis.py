@@ -17,7 +17,7 @@ _STATUS = r"status code: (\d{3}[^:]*)"
 _CODE = r"(?:<Code>|\(code: )(\w+)"
 _MESSAGE = r"<Message>([^<]*)"
 _CODES = {
-    Cause.MISSING_OBJECT: ("NoSuchKey", "BlobNotFound"),
+    Cause.MISSING_OBJECT: ("NoSuchKey", "NoSuchVersion", "BlobNotFound"),
     Cause.MISSING_BUCKET: ("NoSuchBucket", "ContainerNotFound", "InvalidBucketName"),
     Cause.CREDENTIALS: (
         "InvalidAccessKeyId",

@@ -52,6 +52,9 @@ class ObjectStore(ABC):
     durable on return.
     """
 
+    #: True if this kind of store can be set up to keep the old versions of objects.
+    supports_versions = False
+
     def __init__(self, url: str, timeout_ms: int, patience_ms: int = PATIENCE_MS) -> None:
         self.url = url
         self.counters = StoreCounters()
@@ -105,6 +108,14 @@ class ObjectStore(ABC):
     async def size(self, key: str) -> int:
         """Return the size of an object."""
         return await self._perform("head", key, partial(self._size, key))
+
+    async def version(self, key: str) -> str:
+        """Return the id of an object's current version, or an empty string if it has none."""
+        return await self._perform("head", key, partial(self._version, key))
+
+    async def get_version(self, key: str, version: str) -> bytes:
+        """Read a version of a small object."""
+        return await self._perform("get", key, partial(self._read_version, key, version))
 
     async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[Listed]:
         """Yield the objects in a folder and its subfolders whose keys are greater than
@@ -222,6 +233,12 @@ class ObjectStore(ABC):
 
     def _explain(self, operation: str, key: str, error: StoreError) -> StoreError:
         return error.prefixed(f"cannot {_VERBS[operation]} {self.url}/{key}")
+
+    async def _version(self, key: str) -> str:
+        return ""
+
+    async def _read_version(self, key: str, version: str) -> bytes:
+        raise MissingObjectError
 
     @abstractmethod
     async def _write(self, key: str, source: Source) -> None:

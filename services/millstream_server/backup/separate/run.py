@@ -14,6 +14,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.copying.copier import Copier, Rewrite
 from millstream_server.backup.copying.plan import CopyPlan
@@ -52,6 +53,8 @@ class Outcome(NamedTuple):
     discarded: Sequence[str]
     # True if older objects may still have the records of an erasure.
     has_erased_records: bool
+    # True if those objects are deleted, but the bucket keeps their old versions.
+    has_old_versions: bool
 
 
 class SeparateBackup:
@@ -116,6 +119,12 @@ class SeparateBackup:
         if previous and any(old.erasure < cut.erasure for _, old in previous.partitions("")):
             previous = None
         is_clean = await self._collect(point, previous)
+        has_old_versions = False
+        if is_clean and cut.erasure:
+            key = witness_key(self._root, cut.erasure)
+            had_objects = self._ticket.sequence > 1
+            has_old_versions = await old_versions_remain(self._store, key, had_objects=had_objects)
+            is_clean = not has_old_versions
         # The reported age of a backup keeps growing while it misses a partition.
         complete_ms = 0 if problems else cut.cut_ms
         await self._client.finish(
@@ -127,6 +136,7 @@ class SeparateBackup:
             lost=list(lost.values()),
             discarded=sorted(self._guard.discarded),
             has_erased_records=bool(cut.erasure) and not is_clean,
+            has_old_versions=has_old_versions,
         )
 
     def _round_after(self, previous: Point | None) -> Round:

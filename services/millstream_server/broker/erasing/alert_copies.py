@@ -1,7 +1,5 @@
 """Asks the leaders of the alert topics for the values that they have from erased lines."""
 
-from hashlib import blake2b
-
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, Image
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.erasing.context import ErasingContext
@@ -28,6 +26,12 @@ async def find_alert_copies(
     return copies
 
 
-def follow_up_id(erasure_id: bytes) -> bytes:
-    """Return the id of the erasure that removes another erasure's copies from the alert topics."""
-    return blake2b(erasure_id, digest_size=len(erasure_id)).digest()
+async def store_note(context: ErasingContext, request: pb.FindAlertCopiesRequest) -> bool:
+    """Ask the evaluator to store a note, and return True if it has. Raises ServiceError."""
+    if ALERT_STATE_TOPIC not in alert_topics(context.image):
+        return False
+    request.topic = ALERT_STATE_TOPIC
+    response: pb.FindAlertCopiesResponse = await context.call_leader(
+        ALERT_STATE_TOPIC, 0, "FindAlertCopies", request, _SCAN_S
+    )
+    return response.is_noted

@@ -2,42 +2,28 @@
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import suppress
-from contextvars import Context
-
-import structlog
 
 from millstream.v1 import erasure_service_pb2 as pb
-from millstream_metadata.backups import unreported_brokers
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
-from millstream_server.broker.erasing.alert_copies import (
-    alert_topics,
-    find_alert_copies,
-    follow_up_id,
-)
+from millstream_server.broker.erasing.alert_copies import alert_topics, store_note
 from millstream_server.broker.erasing.context import ErasingContext
+from millstream_server.broker.erasing.follow_ups import FollowUps
 from millstream_server.broker.erasing.ledger import Ledger
 from millstream_server.broker.erasing.planning import Plan
 from millstream_server.erasure.wire import record_count
 from millstream_server.runtime.rpc.callers import Caller
 
-_log = structlog.get_logger()
 _PLANS_MAX = 16
 _SCANS_MAX = 4
 _PLAN_S = 1800.0
 _PROGRESS_S = 1.0
-_POLL_S = 0.1
-_RETRY_S = 5.0
 
 
 class Plans:
     """Clients never supply offsets, so an erasure can name only records that existed."""
 
-    def __init__(
-        self, context: ErasingContext, ledger: Ledger, follow_ups: dict[int, asyncio.Task[None]]
-    ) -> None:
-        """``follow_ups`` receives the tasks that erase copies in alerts, by erasure number."""
+    def __init__(self, context: ErasingContext, ledger: Ledger, follow_ups: FollowUps) -> None:
         self._context = context
         self._ledger = ledger
         # By principal and plan id, oldest first.
@@ -80,43 +66,30 @@ class Plans:
             )
         if set(request.topics) != set(plan.wanted.topics):
             raise ServiceError(Reason.INVALID_REQUEST, "topics: must be the topics of the plan")
+        if request.anywhere != plan.wanted.anywhere:
+            raise ServiceError(Reason.INVALID_REQUEST, "anywhere: must be as in the plan's request")
+        is_noted = await self._store_note(plan)
         number = await self._ledger.begin(
             request.plan_id,
             plan.topic_ids,
             plan.records,
             record_count(plan.records),
-            has_alert_copies=plan.summary.alert_count > 0,
+            has_alert_copies=is_noted or plan.summary.alert_count > 0,
         )
-        if alert_topics(self._context.image) and number not in self._follow_ups:
-            task = asyncio.create_task(self._follow_up(plan, number), context=Context())
-            self._follow_ups[number] = task
-            task.add_done_callback(lambda _: self._follow_ups.pop(number))
+        if alert_topics(self._context.image):
+            self._follow_ups.begin(number, plan.wanted)
         return pb.EraseResponse(number=number)
 
-    async def _follow_up(self, plan: Plan, number: int) -> None:
-        """Erase the copies in alerts once the evaluator cannot read the lines again."""
-        cluster = self._context.replicas.context.cluster
-        while self._may_be_served(number):
-            with suppress(ServiceError):
-                await cluster.wait_for_version(cluster.image.version + 1)
-            await asyncio.sleep(_POLL_S)
-        request = broker_pb.FindAlertCopiesRequest(
-            wanted=plan.wanted, forget=True, were_found=plan.summary.alert_count > 0
+    async def _store_note(self, plan: Plan) -> bool:
+        """Enable the follow-up to finish without the query. Return True if that needed a note."""
+        note = broker_pb.AlertErasureNote(
+            erasure_id=plan.summary.plan_id,
+            created_ms=self._context.replicas.context.clock.wall_ms(),
+            topics=plan.wanted.topics,
+            history=plan.alert_copies.records,
+            history_end_offset=plan.alert_copies.history_end_offset,
         )
-        while True:
-            try:
-                copies = await find_alert_copies(self._context, request)
-                topic_ids = sorted({runs.topic_id for runs in copies.records.runs})
-                if topic_ids or request.were_found:  # The status expects the follow-up.
-                    erasure_id = follow_up_id(plan.summary.plan_id)
-                    await self._ledger.begin(erasure_id, topic_ids, copies.records, copies.count)
-                return
-            except ServiceError as error:
-                _log.warning("cannot erase alert groups yet", erasure=number, reason=error.message)
-            await asyncio.sleep(_RETRY_S)
-
-    def _may_be_served(self, number: int) -> bool:
-        image = self._context.image
-        erasure = image.backups.erasures[number]
-        waiting = unreported_brokers(erasure, image.nodes) if erasure.pass_number == 1 else []
-        return any(not image.nodes[node_id].fenced for node_id in waiting)
+        request = broker_pb.FindAlertCopiesRequest(
+            wanted=plan.wanted, were_found=plan.summary.alert_count > 0, store_note=note
+        )
+        return await store_note(self._context, request)

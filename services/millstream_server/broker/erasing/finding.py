@@ -5,7 +5,7 @@ files have no rows for aborted records, so the offsets of aborted transactions a
 batches, like those above the last stable offset.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
@@ -19,6 +19,11 @@ from millstream_server.backup.format.manifest import Gap
 from millstream_server.broker.archiving.led_manifest import history_of
 from millstream_server.broker.archiving.rules.conflicts import contradiction
 from millstream_server.broker.erasing.places import backup_listing, set_aside_listings
+from millstream_server.broker.erasing.rules.offsets import (
+    aborted_offsets,
+    intersections,
+    names_other_records,
+)
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.replicas.archived.listing import Listing
 from millstream_server.broker.replicas.archived.reads import remote_reads
@@ -28,9 +33,9 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import measure
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.logs.queries.language.erasure_query import erasure_plan
 from millstream_server.logs.queries.workers import Workers
-from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
@@ -38,8 +43,7 @@ from millstream_server.storage.model.run import Run
 
 _READ_BYTES = 2 * 1024 * 1024
 _SAMPLE_BYTES = 64 * 1024
-# Scanning this many offsets between two aborted transactions is cheaper than another read.
-_BRIDGED_OFFSETS = 4096
+_PIECES_QUERY = f"headers.{SPLIT_HEADER}=*"
 
 _Step = Callable[[pb.SearchSpanRequest], Awaitable[pb.SearchSpanResponse]]
 
@@ -51,6 +55,18 @@ class Wanted(NamedTuple):
     since_ms: int | None = None
     until_ms: int | None = None
     samples_max: int = 5
+    anywhere: bool = False
+    #: If set, the scan ignores the query, and lists the pieces of all split lines.
+    pieces: pb.PieceListing | None = None
+    #: If set, the scan reads only these ascending ranges.
+    offsets: Sequence[range] | None = None
+
+    @property
+    def plan(self) -> str:
+        """The query for the workers."""
+        if self.pieces is not None:
+            return _PIECES_QUERY
+        return erasure_plan(self.query, anywhere=self.anywhere)
 
     def __repr__(self) -> str:
         """Keep the query out of tracebacks and logs."""
@@ -64,8 +80,9 @@ class Found(NamedTuple):
     samples: list[SearchHit]
     #: The offsets of an entry whose scan is complete.
     covered: range = range(0)
-    #: The ids of the split lines that have a piece among the matches.
-    split_ids: tuple[str, ...] = ()
+    #: The records that only an erasure with ``anywhere`` would match.
+    further: Sequence[ErasedRun] = ()
+    pieces: Sequence[pb.LinePiece] = ()
 
 
 class _Scans:
@@ -77,7 +94,8 @@ class _Scans:
 
     async def run(self, step: _Step, offsets: range) -> AsyncIterator[Found]:
         """Repeat a step for whatever it leaves of some offsets."""
-        wanted, pending = self._wanted, [(offsets.start, offsets.stop)] if offsets else []
+        wanted = self._wanted
+        pending = [(part.start, part.stop) for part in intersections(offsets, wanted.offsets)[::-1]]
         while pending:
             start, end = pending.pop()
             request = pb.SearchSpanRequest(
@@ -86,23 +104,24 @@ class _Scans:
                 partition=self._key.partition,
                 start_offset=start,
                 end_offset=end,
-                query=wanted.query,
+                query=wanted.plan,
                 since_ms=wanted.since_ms,
                 until_ms=wanted.until_ms,
                 hits_max=wanted.samples_max - len(self._sampled),
                 bytes_max=_SAMPLE_BYTES,
                 is_archived=True,
                 for_erasure=True,
+                pieces=wanted.pieces,
             )
             self._check(response := await step(request))
             pending += ((rest.start_offset, rest.end_offset) for rest in response.remaining[::-1])
             samples = [hit for hit in response.hits if hit.record.offset not in self._sampled]
             self._sampled.update(hit.record.offset for hit in samples)
-            runs = response.matched
             yield Found(
-                [ErasedRun(run.start_offset, run.end_offset, run.leader_epoch) for run in runs],
+                _runs_of(response.matched),
                 samples,
-                split_ids=tuple(response.split_ids),
+                further=_runs_of(response.further),
+                pieces=response.pieces,
             )
 
     def _check(self, response: pb.SearchSpanResponse) -> None:
@@ -155,12 +174,13 @@ class MatchFinder:
             matched: list[ErasedRun] = []
             for step, offsets in work:
                 async for found in scans.run(step, offsets):
-                    matched += found.ranges
+                    matched += _named_runs(found)
                     yield found
             async for url, listing in set_aside_listings(self._replicas, log.key):
                 own = ErasedOffsets(matched)
                 async for found in self._in_listing(scans, listing, log.config, listing.offsets):
-                    if _names_other_records(found.ranges, log, own):
+                    offsets = range(log.start_offset, log.end_offset)
+                    if names_other_records(_named_runs(found), offsets, log.epochs.epoch_of, own):
                         raise StorageError(
                             f"{url} lists matching lines from a copy of this cluster, whose "
                             "offsets the log uses for other lines; delete that file, and retry"
@@ -206,7 +226,7 @@ class MatchFinder:
             own = range(entry.base_offset, min(entry.end_offset, offsets.stop))
             work: list[tuple[_Step, range]] = [(batches, own)]
             if isinstance(entry, ArchivedSegment):
-                aborted = _aborted_offsets(await listing.aborted(entry), own)
+                aborted = aborted_offsets(await listing.aborted(entry), own)
                 work = [(rows, own), *((batches, part) for part in aborted)]
             for step, part in work:
                 async for found in scans.run(step, part):
@@ -219,14 +239,14 @@ class MatchFinder:
         log = replica.log
         # In this order, the archive has whatever an eviction removes from the index.
         index, local_start = log.aborted, log.local_start_offset
-        local = partial(_aborted_offsets, index, range(local_start, end_offset))
+        local = partial(aborted_offsets, index, range(local_start, end_offset))
         for offsets in await run_job(self._replicas.context.reads, local):
             yield offsets
         if (start_offset := log.start_offset) < local_start:
             listing = await remote_reads(self._replicas).access.listing(log.key, local_start - 1)
             async for entry in listing.entries(start_offset, local_start):
                 own = range(entry.base_offset, min(entry.end_offset, local_start))
-                for offsets in _aborted_offsets(await listing.aborted(entry), own):
+                for offsets in aborted_offsets(await listing.aborted(entry), own):
                     yield offsets
 
     async def _scan_batches(
@@ -275,23 +295,12 @@ async def _unless_deleted(
     return pb.SearchSpanResponse()
 
 
-def _aborted_offsets(index: AbortedIndex, offsets: range) -> list[range]:
-    """Return few ranges that include the aborted records among some offsets."""
-    merged: list[range] = []
-    transactions = index.between(offsets.start, offsets.stop)
-    for first, marker in sorted((each.first_offset, each.marker_offset) for each in transactions):
-        start, end = max(first, offsets.start), min(marker, offsets.stop)
-        if merged and start <= merged[-1].stop + _BRIDGED_OFFSETS:
-            merged[-1] = range(merged[-1].start, max(end, merged[-1].stop))
-        else:
-            merged.append(range(start, end))
-    return merged
+def _named_runs(found: Found) -> list[ErasedRun]:
+    """Return the records that the erasure may remove because of a scan."""
+    records = (piece.record for piece in found.pieces)
+    pieces = [ErasedRun(each.offset, each.offset + 1, each.leader_epoch) for each in records]
+    return [*found.ranges, *pieces]
 
 
-def _names_other_records(runs: Iterable[ErasedRun], log: Log, own: ErasedOffsets) -> bool:
-    """Return True if erasing set-aside records would also erase records that do not match."""
-    return any(
-        log.epochs.epoch_of(offset) == epoch and not own.within(offset, offset + 1, epoch)
-        for start, end, epoch in runs
-        for offset in range(max(start, log.start_offset), min(end, log.end_offset))
-    )
+def _runs_of(matched: Iterable[pb.MatchedRun]) -> list[ErasedRun]:
+    return [ErasedRun(run.start_offset, run.end_offset, run.leader_epoch) for run in matched]

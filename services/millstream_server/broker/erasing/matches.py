@@ -1,26 +1,22 @@
 """Collects all matches of an erasure's query in one partition."""
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
-from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.erasing.finding import Found, MatchFinder, Wanted
+from millstream_server.broker.erasing.rules.offsets import unscanned_offsets
+from millstream_server.broker.erasing.rules.samples import SAMPLES_MAX, shortened
+from millstream_server.broker.erasing.split_lines import SplitLineFinder
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.erasure.wire import encode_records
-from millstream_server.logs.line.fields import STREAM_HEADER
-from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.logs.queries.workers import Workers
 from millstream_server.storage.model.log_key import LogKey
 
 #: An erasure is one record and one message, and every broker decodes it in memory.
 RUNS_MAX = 500_000
-SAMPLES_MAX = 5
-_SAMPLE_LENGTH_MAX = 500
-_SAMPLE_HEADERS_MAX, _SAMPLE_HEADER_LENGTH_MAX = 30, 100
-_SPLIT_IDS_PER_QUERY = 150
 # A deleted topic may have had any offset and leader epoch.
 _OFFSET_MAX, _EPOCH_MAX = 2**63 - 1, 2**31 - 1
 
@@ -46,10 +42,11 @@ async def find_matches(
         asked.since_ms if asked.HasField("since_ms") else None,
         asked.until_ms if asked.HasField("until_ms") else None,
         SAMPLES_MAX,
+        asked.anywhere,
     )
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
-    split_ids: set[str] = set()
+    further: list[ErasedRun] = []
 
     async def collect(scans: AsyncIterator[Found]) -> list[range]:
         covered = []
@@ -58,9 +55,10 @@ async def find_matches(
                 covered.append(found.covered)
             runs.extend(found.ranges)
             check_run_count(len(runs))
-            split_ids.update(found.split_ids)
+            if len(further) < RUNS_MAX:  # No erasure could hold more.
+                further.extend(found.further)
             response.samples.extend(
-                map(_shortened, found.samples[: SAMPLES_MAX - len(response.samples)])
+                map(shortened, found.samples[: SAMPLES_MAX - len(response.samples)])
             )
         return covered
 
@@ -79,18 +77,24 @@ async def find_matches(
         if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:
             response.unscanned_lists.extend(await set_aside_lists(key))
     covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
-    for query in _queries_for_pieces(sorted(split_ids)):
-        pieces = wanted._replace(query=query, samples_max=0)
+
+    async def scan_again(wanted: Wanted) -> AsyncIterator[Found]:
         if replica is not None:
-            await collect(finder.in_log(replica, pieces))
+            async for found in finder.in_log(replica, wanted):
+                yield found
         end_offset = start_offset if replica is None else replica.log.start_offset
-        await collect(finder.in_backup(key, topic, pieces, end_offset))
-    response.records.CopyFrom(
-        await run_job(replicas.context.reads, lambda: encode_records({key: ErasedOffsets(runs)}))
-    )
-    starts = [0, *(each.stop for each in covered)]
-    ends = [*(each.start for each in covered), start_offset]
-    for offsets in filter(None, map(range, starts, ends)):
+        async for found in finder.in_backup(key, topic, wanted, end_offset):
+            yield found
+
+    lines = await SplitLineFinder(scan_again, workers, topic, wanted).find()
+    response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
+
+    def summarize() -> None:
+        response.records.CopyFrom(encode_records({key: ErasedOffsets(runs + lines.ranges)}))
+        response.further_record_count = ErasedOffsets(further + lines.further).count
+
+    await run_job(replicas.context.reads, summarize)
+    for offsets in unscanned_offsets(covered, start_offset):
         response.records.unscanned.add(
             topic_id=key.topic_id,
             partition=key.partition,
@@ -99,26 +103,3 @@ async def find_matches(
             last_epoch=epoch,
         )
     return response
-
-
-def _queries_for_pieces(split_ids: list[str]) -> Iterator[str]:
-    """Yield queries for all pieces of some lines, because an erasure removes whole lines."""
-    for start in range(0, len(split_ids), _SPLIT_IDS_PER_QUERY):
-        ids = split_ids[start : start + _SPLIT_IDS_PER_QUERY]
-        yield " OR ".join(f'headers.{SPLIT_HEADER}==="{each}"' for each in ids)
-
-
-def _shortened(hit: SearchHit) -> SearchHit:
-    """Return a sample with the beginnings of a record's value and headers."""
-    sample = SearchHit(topic=hit.topic)
-    whole, short = hit.record, sample.record
-    short.partition, short.offset = whole.partition, whole.offset
-    short.timestamp_ms = whole.timestamp_ms
-    short.value_text = whole.value.decode(errors="replace")[:_SAMPLE_LENGTH_MAX]
-    for header in whole.headers[:_SAMPLE_HEADERS_MAX]:
-        if header.name != STREAM_HEADER:
-            short.headers.add(
-                name=header.name[:_SAMPLE_HEADER_LENGTH_MAX],
-                value=header.value[:_SAMPLE_HEADER_LENGTH_MAX],
-            )
-    return sample

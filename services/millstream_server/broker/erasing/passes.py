@@ -5,13 +5,20 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as metadata_pb
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.erasing.context import ErasingContext
 from millstream_server.broker.erasing.ledger import Ledger
+from millstream_server.broker.erasing.rules.passes import (
+    PassProgress,
+    current_progress,
+    has_former_replica,
+    is_due,
+    is_reconciled,
+    remaining_replicas,
+)
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.wiping.wiper import Wiper
@@ -24,16 +31,6 @@ _POLL_S = 0.1
 _RETRY_S_MAX = 5.0
 
 
-class _Pass:
-    """The progress of one pass, which survives retries."""
-
-    def __init__(self, number: int) -> None:
-        self.number = number
-        self.found = False
-        #: The leader epoch in which each replica was wiped.
-        self.wiped: dict[LogKey, int] = {}
-
-
 class Passes:
     """A failing partition delays neither the other partitions nor other erasures."""
 
@@ -43,14 +40,15 @@ class Passes:
         self._ledger = ledger
         self.wiper = wiper
         # Both by the number of the erasure.
-        self._passes: dict[int, _Pass] = {}
+        self._passes: dict[int, PassProgress] = {}
         self.problems: dict[int, str] = {}
 
     async def run(self) -> None:
         """Work until no erasure is pending."""
         delay_s = _POLL_S
         while pending := self._context.image.backups.pending_erasures():
-            due = list(filter(self._is_due, pending))
+            image = self._context.image
+            due = [each for each in pending if is_due(each, image, self._broker.node_id)]
             # Finishing restarts the workers, so all erasures first use the running ones.
             wiped = [each for each in due if await self._attempt(self._wipe_all, each)]
             for erasure in wiped:
@@ -60,11 +58,6 @@ class Passes:
             delay_s = min(2 * delay_s, _RETRY_S_MAX) if self.problems else _POLL_S
             await asyncio.sleep(delay_s)
         self._passes, self.problems = {}, {}
-
-    def _is_due(self, erasure: metadata_pb.Erasure) -> bool:
-        """Later passes wait for the backup, which keeps replaced archive objects alive."""
-        is_awaited = self._broker.node_id in unreported_brokers(erasure, self._context.image.nodes)
-        return is_awaited and (erasure.pass_number == 1 or erasure.is_backup_clean)
 
     async def _attempt(
         self, step: Callable[[metadata_pb.Erasure], Awaitable[None]], erasure: metadata_pb.Erasure
@@ -88,14 +81,10 @@ class Passes:
         self._broker.check_session()
         if self._context.image.backups.is_importing:
             raise _waiting("the cluster is being restored")
-        current = self._passes.get(number)
-        if current is None or current.number != erasure.pass_number:
-            # A restart may have interrupted this pass after it had found records.
-            was_restarted = current is None and erasure.pass_number > 1
-            current = self._passes[number] = _Pass(erasure.pass_number)
-            current.found = was_restarted
+        current = self._passes[number] = current_progress(erasure, self._passes.get(number))
         partitions = (await self._ledger.erasure(number)).partitions
-        while remaining := self._remaining(erasure, current):
+        node_id = self._broker.node_id
+        while remaining := remaining_replicas(erasure, self._context.image, node_id, current):
             problems = []
             for topic, key in remaining:
                 try:
@@ -108,7 +97,10 @@ class Passes:
     async def _finish(self, erasure: metadata_pb.Erasure) -> None:
         await self._wipe_all(erasure)  # Leaders may have changed during the other erasures.
         broker, number, current = self._broker, erasure.number, self._passes[erasure.number]
-        self._check_removals(erasure)
+        # A former replica must reach the trash, where ``Wiper.finish`` finds it.
+        open_logs = [log.key for log in broker.directory.all_logs()]
+        if has_former_replica(erasure, self._context.image, broker.node_id, open_logs):
+            raise _waiting("a former replica is being deleted")
         await self.wiper.finish(list(erasure.topic_ids))
         report = metadata_pb.ErasureReport(
             number=number, node_id=broker.node_id, pass_number=current.number, found=current.found
@@ -117,28 +109,8 @@ class Passes:
         self.problems.pop(number, None)
         _log.info("finished a pass of an erasure", erasure=number, pass_number=current.number)
 
-    def _remaining(
-        self, erasure: metadata_pb.Erasure, current: _Pass
-    ) -> list[tuple[TopicState, LogKey]]:
-        """Return the replicas that were not wiped in their current leader epochs."""
-        return [
-            (topic, LogKey(topic.topic_id, number))
-            for topic in filter(None, map(self._context.image.topics.get, erasure.topic_ids))
-            for number, state in enumerate(topic.partitions)
-            if self._broker.node_id in state.replicas
-            and current.wiped.get(LogKey(topic.topic_id, number)) != state.leader_epoch
-        ]
-
-    def _check_removals(self, erasure: metadata_pb.Erasure) -> None:
-        """Wait for former replicas to reach the trash, where ``Wiper.finish`` finds them."""
-        topic_ids = set(erasure.topic_ids)
-        for key in (log.key for log in self._broker.directory.all_logs()):
-            state = self._context.image.partition(*key)
-            if key[0] in topic_ids and not (state and self._broker.node_id in state.replicas):
-                raise _waiting("a former replica is being deleted")
-
     async def _wipe(
-        self, topic: TopicState, key: LogKey, erased: ErasedOffsets, current: _Pass
+        self, topic: TopicState, key: LogKey, erased: ErasedOffsets, current: PassProgress
     ) -> None:
         context, epoch = self._context, topic.partitions[key.partition].leader_epoch
         if context.image.backups.source(*key) is not None:
@@ -159,8 +131,7 @@ class Passes:
     async def _check_reconciled(
         self, replica: Replica, leader_id: int, erased: ErasedOffsets
     ) -> None:
-        """The leader has not scanned records that it lacks, so a follower must have deleted them.
-        Nor may erased records still be in flight to the follower."""
+        """Raise ServiceError unless a follower may be wiped."""
         log = replica.log
         request = pb.CompareLogRequest(
             topic_id=replica.state.topic_id,
@@ -171,12 +142,7 @@ class Passes:
         if epoch is not None and log.end_offset > log.start_offset:
             request.last_epoch = epoch
         leader = await self._context.call(leader_id, "CompareLog", request)
-        is_behind = log.end_offset < leader.end_offset
-        if (
-            leader.diverges
-            or log.start_offset < leader.start_offset
-            or (is_behind and erased.overlaps(log.end_offset, leader.end_offset))
-        ):
+        if not is_reconciled(range(log.start_offset, log.end_offset), leader, erased):
             raise _waiting("the replica is catching up with its leader")
 
 

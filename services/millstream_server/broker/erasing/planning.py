@@ -1,7 +1,7 @@
 """Scans the cluster for the records that an erasure would remove."""
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.metadata_version import check_backups_allowed
@@ -15,11 +15,15 @@ from millstream_server.backup.format.point import Point
 from millstream_server.backup.points import read_point
 from millstream_server.broker.erasing.alert_copies import find_alert_copies
 from millstream_server.broker.erasing.context import ErasingContext
-from millstream_server.broker.erasing.matches import SAMPLES_MAX, check_run_count
+from millstream_server.broker.erasing.matches import check_run_count
+from millstream_server.broker.erasing.rules.plans import (
+    add_matches,
+    check_request,
+    unscanned_topics,
+)
 from millstream_server.broker.erasing.selection import Target, select_targets
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.erasure.wire import record_count, run_count
-from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
+from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
 
 _CONCURRENT_SCANS = 4
@@ -35,7 +39,13 @@ class Plan:
         self._context = context
         #: After ``scan``, its topics are the names of the targets.
         self.wanted = wanted
-        self.summary = pb.ErasurePlan(plan_id=context.random.randbytes(16), warnings=_check(wanted))
+        self.summary = pb.ErasurePlan(
+            plan_id=context.random.randbytes(16),
+            warnings=check_request(wanted),
+            further_record_count=0,
+        )
+        #: The matches in the alert topics.
+        self.alert_copies = broker_pb.FindAlertCopiesResponse()
         self.progress = pb.PlanErasureResponse()
         self.records = pb.ErasedRecords()
         self.topic_ids: list[bytes] = []
@@ -66,17 +76,10 @@ class Plan:
                     tasks.create_task(self._scan_each(remaining))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        self.summary.unscanned_topics.extend(self._unscanned_topics(targets, entries))
+        self.summary.unscanned_topics.extend(
+            unscanned_topics(self.records, targets, entries, context.image)
+        )
         await self._find_other_copies()
-
-    def _unscanned_topics(self, targets: Sequence[Target], entries: Collection[str]) -> list[str]:
-        """Without a separate backup, only a deleted topic that the user named is worth an erasure
-        with no match: its files may still be on a disk."""
-        image, ids = self._context.image, {each.topic_id for each in self.records.unscanned}
-        names = {target.name for target in targets if target.topic_id in ids}
-        if not image.backups.destinations:
-            names = names.intersection(entries).difference(image.topic_ids)
-        return sorted(names)
 
     async def _candidates(self) -> list[Target]:
         broker = self._context.replicas.context
@@ -107,18 +110,12 @@ class Plan:
         ]
 
     async def _scan_each(self, remaining: Iterator[tuple[Target, int]]) -> None:
-        summary = self.summary
         for target, partition in remaining:
             found = await self._scan_partition(target, partition)
             self._run_count += run_count(found.records)
             check_run_count(self._run_count)
             self.records.MergeFrom(found.records)
-            summary.record_counts[target.name] += record_count(found.records)
-            summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
-            summary.warnings.extend(
-                f"the set-aside objects that {url} lists cannot be scanned; delete them yourself"
-                for url in found.unscanned_lists
-            )
+            add_matches(self.summary, target.name, found, anywhere=self.wanted.anywhere)
             self.progress.partitions_done += 1
 
     async def _scan_partition(
@@ -156,7 +153,7 @@ class Plan:
             for path in broker.set_aside_folders if broker else ():
                 summary.set_aside_folders.add(node_id=node_id, path=path)
         request = broker_pb.FindAlertCopiesRequest(wanted=self.wanted)
-        copies = await find_alert_copies(self._context, request)
+        self.alert_copies = copies = await find_alert_copies(self._context, request)
         summary.alert_count = copies.count
         summary.warnings.extend(
             f"alerts keep a value of the field {name} that matches only a part of the query; "
@@ -176,30 +173,3 @@ async def _committed_point(broker: BrokerContext) -> Point | None:
         return await read_point(broker.archive.store, root_of(image), ref_of(commit.point))
     except StoreError as error:
         raise ServiceError(Reason.UNAVAILABLE, f"{problem}: {error}", indeterminate=False) from None
-
-
-def _check(wanted: pb.PlanErasureRequest) -> list[str]:
-    """Return the warnings about a valid query. The parser's errors and hints are not passed on,
-    because they quote the query, and may end up in logs."""
-    try:
-        term = parse_query(wanted.query)
-    except QueryError as error:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"the query is invalid at character {error.position + 1}; put literal text in double "
-            "quotes, or pass the query to `millstream search` for an explanation",
-        ) from None
-    if term is None:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            "the query is empty; to delete all records, use `millstream topic trim`",
-        )
-    has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
-    if has_range and wanted.since_ms >= wanted.until_ms:
-        raise ServiceError(Reason.INVALID_REQUEST, "until_ms must be later than since_ms")
-    if not hints_about(wanted.query):
-        return []
-    return [
-        "a part of the query looks like another tool's syntax, and may match other lines than you "
-        "expect; pass the query to `millstream search` for an explanation"
-    ]

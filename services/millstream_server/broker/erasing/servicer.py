@@ -35,8 +35,10 @@ from millstream_server.runtime.rpc.table import CallTable
 
 if TYPE_CHECKING:
     from millstream_server.broker.erasing.confirming import Plans
+    from millstream_server.broker.erasing.follow_ups import FollowUps
     from millstream_server.broker.erasing.ledger import Ledger
     from millstream_server.broker.erasing.passes import Passes
+    from millstream_server.broker.erasing.status import Statuses
     from millstream_server.broker.wiping.wiper import Wiper
 
 
@@ -61,7 +63,6 @@ class Erasing:
         self._evaluation = evaluation
         self._create_wiper = create_wiper
         self._task: asyncio.Task[None] | None = None
-        self._follow_ups: dict[int, asyncio.Task[None]] = {}
 
     def register(self, table: CallTable) -> None:
         """Add both services to a table of calls."""
@@ -69,7 +70,9 @@ class Erasing:
         table.add(BROKER_ERASURE_SERVICE, self)
 
     def image_changed(self, delta: Delta) -> None:
-        """Start the passes if an erasure is pending."""
+        """Start the passes if an erasure is pending, and the follow-ups that lack a query."""
+        if self._context.image.backups.erasures:
+            self._follow_ups.resume()
         is_idle = self._task is None or self._task.done()
         if is_idle and self._context.image.backups.pending_erasures():
             passes = self._passes.run()
@@ -77,7 +80,9 @@ class Erasing:
 
     async def close(self) -> None:
         """Stop all tasks, after the subscription to the image has ended."""
-        tasks = [task for task in (self._task, *self._follow_ups.values()) if task]
+        tasks = [self._task] if self._task else []
+        if self._context.image.backups.erasures:
+            tasks += self._follow_ups.tasks()
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -98,6 +103,18 @@ class Erasing:
         from millstream_server.broker.erasing.confirming import Plans
 
         return Plans(self._context, self._ledger, self._follow_ups)
+
+    @cached_property
+    def _follow_ups(self) -> "FollowUps":
+        from millstream_server.broker.erasing.follow_ups import FollowUps
+
+        return FollowUps(self._context, self._ledger, self._evaluation)
+
+    @cached_property
+    def _statuses(self) -> "Statuses":
+        from millstream_server.broker.erasing.status import Statuses
+
+        return Statuses(self._context)
 
     @cached_property
     def _passes(self) -> "Passes":
@@ -123,9 +140,7 @@ class Erasing:
         self, request: pb.ListErasuresRequest, caller: Caller
     ) -> pb.ListErasuresResponse:
         """Return the progress of erasures."""
-        from millstream_server.broker.erasing.status import list_erasures
-
-        return await list_erasures(self._context, caller.access)
+        return await self._statuses.list_erasures(caller.access)
 
     async def read_erasures(
         self, request: pb.ReadErasuresRequest, caller: Caller
@@ -187,7 +202,8 @@ class Erasing:
             set_aside_folders=await passes.wiper.set_aside_folders(topic_ids) if topic_ids else (),
             problems=passes.problems,
             backup_problem=backups.error or backups.cleanup_error,
-            follow_ups=list(self._follow_ups),
+            follow_ups=self._follow_ups.numbers,
+            missed_follow_ups=sorted(self._follow_ups.missed),
         )
 
 

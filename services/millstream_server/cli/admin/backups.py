@@ -21,6 +21,7 @@ from millstream_server.archive.store.bucket_options import has_endpoint_variable
 from millstream_server.archive.store.errors import MissingObjectError, StoreError
 from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
+from millstream_server.archive.store.old_versions import old_versions_advice
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.divergence import rival_names
 from millstream_server.backup.format.point import Point
@@ -219,7 +220,10 @@ async def _copy(
         showing.cancel()
     for name in outcome.discarded:
         output.warn(f"discarded the backup's records of {name} that the cluster lacks")
-    if outcome.has_erased_records:
+    if outcome.has_old_versions:
+        advice = old_versions_advice(begun.url)
+        output.warn(f"an erasure is incomplete: {advice}; then back up once more")
+    elif outcome.has_erased_records:
         output.warn("older objects remain, and may have erased records: back up once more")
     point = outcome.point
     problems = sorted(outcome.problems.items())

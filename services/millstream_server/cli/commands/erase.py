@@ -42,6 +42,14 @@ def erase(
             "unfinished replicas, while the cluster continues.",
         ),
     ] = "5m",
+    anywhere: Annotated[
+        bool,
+        typer.Option(
+            "--anywhere",
+            help="Also match text in keys, and in the names of fields and headers. Without this, "
+            "text matches in values and in the values of headers.",
+        ),
+    ] = False,
 ) -> None:
     """Erase the records that match a query, for good.
 
@@ -66,9 +74,16 @@ def erase(
         query=arguments.query_of(query) if query else _read_query(),
         since_ms=since_ms,
         until_ms=until_ms,
+        anywhere=anywhere,
     )
     with connect(invocation) as client:
-        _erase(invocation, client, client.plan(request), wait_s)
+        plan = client.plan(request)
+        if anywhere and not plan.HasField("further_record_count"):
+            raise CommandError(
+                "the broker runs version 0.4.0, which lacks --anywhere, so nothing was erased; "
+                "upgrade all brokers first"
+            )
+        _erase(invocation, client, plan, wait_s, anywhere=anywhere)
 
 
 def _read_query() -> str:
@@ -81,7 +96,12 @@ def _read_query() -> str:
 
 
 def _erase(
-    invocation: Invocation, client: ErasureClient, plan: pb.ErasurePlan, wait_s: float
+    invocation: Invocation,
+    client: ErasureClient,
+    plan: pb.ErasurePlan,
+    wait_s: float,
+    *,
+    anywhere: bool,
 ) -> None:
     output, effects = invocation.output, reports.effects(plan)
     # The output of a script often ends up in a log, where samples would leak the text again.
@@ -91,17 +111,23 @@ def _erase(
         output.note(
             f"would erase {effects}" if effects else "no record matches; nothing was erased"
         )
+        reports.show_further_records(output, plan)
         output.show(reports.plan_document(plan))
         return
+    if not invocation.assume_yes:
+        reports.show_further_records(output, plan)
     invocation.confirm(f"Erase {effects}? This cannot be undone.")
-    number = client.erase(plan)
+    number = client.erase(plan, anywhere=anywhere)
     output.note(f"erasure {number} has begun, and continues if this command stops")
     status, has_archive = _wait(invocation, client, number, wait_s)
     if status.is_complete and output.prints_tables:
         places = "all replicas, the archive and its backup" if has_archive else "all replicas"
         output.line(f"erased {effects} from {places}")
-    output.show(reports.status_document(status))
+    output.show(reports.status_document(status) | reports.further_document(plan))
     reports.show_other_copies(output, status, has_archive=has_archive)
+    reports.show_further_records(output, plan)
+    if status.old_versions_url:
+        raise CommandError(f"erasure {number} is incomplete: {status.backup_problem}")
     if status.missed_alerts:
         raise CommandError(reports.MISSED_ALERTS)
     if not status.is_complete:
@@ -122,7 +148,8 @@ def _wait(
         status = next((each for each in listing.erasures if each.number == number), None)
         if status is None:
             raise CommandError(f"you may no longer describe the topics of erasure {number}")
-        if status.is_complete or status.missed_alerts or monotonic() >= started_s + wait_s:
+        needs_user = status.missed_alerts or status.old_versions_url
+        if status.is_complete or needs_user or monotonic() >= started_s + wait_s:
             return status, listing.has_archive
         problems = status.backup_problem, *(each.problem for each in status.unfinished_brokers)
         if (text := "; ".join(reports.obstacles(status))) != last:

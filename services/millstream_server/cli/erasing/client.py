@@ -54,9 +54,11 @@ class ErasureClient:
             message = f"{address} stopped responding, and nothing was erased"
             raise TimedOutError(message, indeterminate=False) from None
 
-    def erase(self, plan: pb.ErasurePlan) -> int:
+    def erase(self, plan: pb.ErasurePlan, *, anywhere: bool) -> int:
         """Begin the erasure of the last plan, and return its number."""
-        request = pb.EraseRequest(plan_id=plan.plan_id, topics=sorted(plan.record_counts))
+        request = pb.EraseRequest(
+            plan_id=plan.plan_id, topics=sorted(plan.record_counts), anywhere=anywhere
+        )
         return self._thread.run(self._client.call(_ERASE, request, address=self._address)).number
 
     def list_erasures(self) -> pb.ListErasuresResponse:

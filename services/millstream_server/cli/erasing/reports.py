@@ -43,6 +43,8 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
         record = hit.record
         place = f"{hit.topic}-{record.partition} offset {record.offset}"
         output.note(f"  {place}: {visible(record.value_text)}")
+        if record.key_text:
+            output.note(f"    key: {visible(record.key_text)}")
         if record.headers:
             pairs = (
                 f"{each.name}={each.value.decode(errors='replace')}" for each in record.headers
@@ -64,11 +66,32 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
         output.warn(warning)
 
 
+def show_further_records(output: Output, plan: pb.ErasurePlan) -> None:
+    """Warn if the text remains in places that the plan does not cover."""
+    if not plan.HasField("further_record_count"):
+        output.warn(
+            "the text may remain in keys, names, long lines and the headers host, file and "
+            "service, where a broker of version 0.4.0 does not look; erase again after the upgrade"
+        )
+    elif plan.further_record_count:
+        output.warn(
+            f"the text remains in {counted(plan.further_record_count, 'further record')}, in a key "
+            "or in the name of a field or header; add --anywhere to erase those too"
+        )
+
+
+def further_document(plan: pb.ErasurePlan) -> dict[str, Any]:
+    """Return the number of further records for scripts. It is null if it is not known."""
+    is_known = plan.HasField("further_record_count")
+    return {"furtherRecordCount": plan.further_record_count if is_known else None}
+
+
 def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:
     """Return a plan for scripts, without the text of any record."""
     return {
         "recordCount": sum(plan.record_counts.values()),
         "recordCounts": dict(sorted(plan.record_counts.items())),
+        **further_document(plan),
         "alertRecordCount": plan.alert_count,
         "unscannedTopics": list(plan.unscanned_topics),
         "setAsideFolders": [
@@ -79,13 +102,12 @@ def plan_document(plan: pb.ErasurePlan) -> dict[str, Any]:
 
 def status_document(status: pb.ErasureStatus) -> dict[str, Any]:
     """Return the progress of an erasure for scripts."""
-    incomplete = "alerts not erased" if status.missed_alerts else "in progress"
     return {
         "number": status.number,
         "confirmed": format_timestamp(status.created_ms),
         "topics": list(status.topics),
         "recordCount": status.record_count,
-        "state": "complete" if status.is_complete else incomplete,
+        "state": _state(status),
         "unfinishedBrokers": [
             {"nodeId": broker.node_id, "replicas": list(broker.replicas), "problem": broker.problem}
             for broker in status.unfinished_brokers
@@ -93,6 +115,14 @@ def status_document(status: pb.ErasureStatus) -> dict[str, Any]:
         "waitsForBackup": status.waits_for_backup,
         "separateBackups": list(status.separate_backups),
     }
+
+
+def _state(status: pb.ErasureStatus) -> str:
+    if status.is_complete:
+        return "complete"
+    if status.old_versions_url:
+        return "old versions remain"
+    return "alerts not erased" if status.missed_alerts else "in progress"
 
 
 def obstacles(status: pb.ErasureStatus) -> list[str]:
@@ -103,7 +133,9 @@ def obstacles(status: pb.ErasureStatus) -> list[str]:
         if len(broker.replicas) > _REPLICAS_MAX:
             replicas += f" and {len(broker.replicas) - _REPLICAS_MAX} more"
         found.append((f"broker {broker.node_id} ({replicas})", broker.problem))
-    if status.waits_for_backup:
+    if status.old_versions_url:
+        found.append(("the archive", status.backup_problem))
+    elif status.waits_for_backup:
         found.append(("the continuous backup", status.backup_problem))
     return [f"{name}: {problem}" if problem else name for name, problem in found]
 
@@ -125,9 +157,9 @@ def show_other_copies(output: Output, status: pb.ErasureStatus, *, has_archive: 
     """Name the copies that the cluster cannot reach."""
     for text in _backup_advice(status):
         output.warn(text)
-    versions = "a bucket's old object versions, " if has_archive or status.separate_backups else ""
+    copies = "a bucket's replicas, " if has_archive or status.separate_backups else ""
     output.note(
-        f"an erasure cannot reach {versions}disk snapshots, the senders' files, or the copies "
+        f"an erasure cannot reach {copies}disk snapshots, the senders' files, or the copies "
         "that consumers and alert destinations have received"
     )
 

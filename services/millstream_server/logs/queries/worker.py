@@ -9,6 +9,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.logs.queries.scanning.source import UnreadableError
+from millstream_server.logs.queries.scanning.split_pieces import examine_split_lines
 from millstream_server.runtime.system.worker_process import serve
 
 # A scan stops after this much CPU time, so that searches take turns.
@@ -17,6 +18,8 @@ _SCAN_S = 0.1
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a chunk."""
+    if task.HasField("split_lines"):
+        return pb.ScanResult(findings=examine_split_lines(task))
     scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
     begin_s = time.process_time()
     wall_s, cpu_s = time.monotonic() + _SCAN_S, begin_s + _SCAN_S

@@ -285,13 +285,13 @@ class Not:
     """``NOT term``"""
 
     def __init__(self, term: Term) -> None:
-        self._term = term
+        self.term = term
 
     def matches(self, line: Line) -> bool:
-        return not self._term.matches(line)
+        return not self.term.matches(line)
 
     def decide(self, table: Table) -> Verdict:
-        certain, possible = self._term.decide(table)
+        certain, possible = self.term.decide(table)
         return Verdict(~possible, ~certain)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
@@ -301,19 +301,19 @@ class Not:
         return ()
 
     def conditions(self) -> Iterator[Condition]:
-        return self._term.conditions()
+        return self.term.conditions()
 
 
 class _Combination:
     def __init__(self, terms: Sequence[Term]) -> None:
-        self._terms = terms
+        self.terms = terms
 
     def conditions(self) -> Iterator[Condition]:
-        for term in self._terms:
+        for term in self.terms:
             yield from term.conditions()
 
     def _combined(self, table: Table, combine: Callable[[Mask, Mask], Mask]) -> Verdict:
-        verdicts = (term.decide(table) for term in self._terms)
+        verdicts = (term.decide(table) for term in self.terms)
         return reduce(lambda left, right: Verdict(*map(combine, left, right)), verdicts)
 
 
@@ -321,36 +321,36 @@ class AllOf(_Combination):
     """``term AND term``"""
 
     def matches(self, line: Line) -> bool:
-        return all(term.matches(line) for term in self._terms)
+        return all(term.matches(line) for term in self.terms)
 
     def decide(self, table: Table) -> Verdict:
         return self._combined(table, operator.and_)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
-        for term in self._terms:
+        for term in self.terms:
             yield from term.matched_texts(line)
 
     def required(self) -> Required:
-        return [texts for term in self._terms for texts in term.required()]
+        return [texts for term in self.terms for texts in term.required()]
 
 
 class AnyOf(_Combination):
     """``term OR term``"""
 
     def matches(self, line: Line) -> bool:
-        return any(term.matches(line) for term in self._terms)
+        return any(term.matches(line) for term in self.terms)
 
     def decide(self, table: Table) -> Verdict:
         return self._combined(table, operator.or_)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
-        for term in self._terms:
+        for term in self.terms:
             if term.matches(line):
                 yield from term.matched_texts(line)
 
     def required(self) -> Required:
         """Combine the first requirement of each term, which concerns a value if any does."""
-        each = [term.required() for term in self._terms]
+        each = [term.required() for term in self.terms]
         return [[text for required in each for text in required[0]]] if all(each) else ()
 
 

@@ -5,11 +5,13 @@ from typing import Protocol, runtime_checkable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
+from millstream_server.logs.queries.language.erasure_query import ErasureQuery
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.counts import Counts, FineBorders, Groups
 from millstream_server.logs.queries.scanning.hits import Hits
 from millstream_server.logs.queries.scanning.matches import Matches
 from millstream_server.logs.queries.scanning.source import Candidate
+from millstream_server.logs.queries.scanning.split_pieces import SplitPieces
 from millstream_server.storage.batches.kafka_records import Fields
 
 
@@ -60,7 +62,9 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
         from millstream_server.logs.queries.scanning.stream_counts import StreamCollector
 
         return StreamCollector(request)
-    if request.for_erasure:
+    if request.HasField("pieces"):
+        return SplitPieces(request)
+    if isinstance(query, ErasureQuery):
         return Matches(request, query)
     if request.HasField("list_fields"):
         # A worker that only searches need not load numpy.

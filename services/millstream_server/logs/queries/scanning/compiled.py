@@ -2,8 +2,9 @@
 
 from functools import lru_cache
 
+from millstream_server.logs.queries.language.erasure_query import ErasureQuery
 from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.language.plans import PLAN_PREFIX
+from millstream_server.logs.queries.language.plans import ERASURE_PREFIX, PLAN_PREFIX
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.needles import Prefilter
 
@@ -16,6 +17,8 @@ def compiled(text: str) -> tuple[Term | None, Prefilter]:
         from millstream_server.logs.queries.logql.pipeline.pipeline import pipeline_for
 
         query = pipeline_for(text.removeprefix(PLAN_PREFIX))
+    elif text.startswith(ERASURE_PREFIX):
+        query = ErasureQuery.of_plan(text)
     else:
         query = parse_query(text)
     return query, Prefilter(query.required() if query else ())

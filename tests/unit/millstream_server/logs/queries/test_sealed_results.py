@@ -160,6 +160,22 @@ async def test_archived_records_give_the_same_hits_and_counts(seed, tmp_path):
     await compare(random, archived, 15)
 
 
+@pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
+async def test_text_that_is_only_in_a_key_or_a_header_is_found(stored, tmp_path):
+    contents = [
+        (b"customer-zebra", b"a", []),
+        (None, b"b", [("token", b"Bearer walrus")]),
+        (None, b"c", [("pelican", b"1")]),
+        (None, b"d", [("host", b"giraffe")]),
+    ]
+    batches = [stored_batch([(offset, NOW_MS, *each)]) for offset, each in enumerate(contents)]
+    sealed = stored(tmp_path, batches, group_bytes=1)
+    for offset, query in enumerate(("key=*zebra", "walrus", "pelican=*", "giraffe")):
+        expected = await UnsealedLog(batches).search(query)
+        assert [hit.record.offset for hit in expected.hits] == [offset]
+        assert results_of(await sealed.search(query)) == results_of(expected), query
+
+
 @pytest.mark.parametrize("damage", ["missing", "truncated", "zeroed", "foreign"])
 async def test_an_unusable_index_hides_nothing_and_is_reported(damage, tmp_path):
     random = Random(damage)

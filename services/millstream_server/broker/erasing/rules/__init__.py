@@ -1,0 +1,1 @@
+"""The decisions of erasures. These modules are pure."""

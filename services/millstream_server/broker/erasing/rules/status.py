@@ -1,0 +1,82 @@
+"""Decides whether an erasure is complete, and what it waits for."""
+
+from collections.abc import Mapping, Sequence
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_metadata.backups import unreported_brokers
+from millstream_metadata.image import ALERT_STATE_TOPIC, Image
+from millstream_protocol.v1.backup_metadata_pb2 import Erasure
+from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
+from millstream_server.erasure.follow_ups import follow_up_id
+
+_Brokers = Mapping[int, DescribeErasingResponse | None]
+_DOWN = "it is down, and continues when it returns"
+
+
+def statuses_of(image: Image, brokers: _Brokers) -> list[pb.ErasureStatus]:
+    """Return the status of each erasure together with its follow-up. ``brokers`` has None for a
+    broker that is down, and must not be newer than the image."""
+    statuses = []
+    remaining = {erasure.erasure_id: erasure for erasure in image.backups.erasures.values()}
+    while remaining:
+        erasure = remaining.pop(next(iter(remaining)))
+        follow_up = remaining.pop(follow_up_id(erasure.erasure_id), None)
+        statuses.append(_status([erasure, follow_up] if follow_up else [erasure], image, brokers))
+    return statuses
+
+
+def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.ErasureStatus:
+    """``parts`` has an erasure and its follow-up, if there is one."""
+    erasure, backups = parts[0], image.backups
+    topics = [image.topics[each] for each in erasure.topic_ids if each in image.topics]
+    ids = set(erasure.topic_ids)
+    deleted = {each.name for each in backups.former_topics if each.topic_id in ids}
+    status = pb.ErasureStatus(
+        number=erasure.number,
+        created_ms=erasure.created_ms,
+        topics=sorted(deleted.union(topic.name for topic in topics)),
+        record_count=erasure.record_count,
+        waits_for_backup=not all(part.is_backup_clean for part in parts),
+        separate_backups=sorted(
+            url for url, known in backups.destinations.items() if known.erasure < parts[-1].number
+        ),
+    )
+    if backups.origin is not None and backups.origin.cut_ms <= erasure.created_ms:
+        status.restored_backup = f"{backups.origin.url.rstrip('/')}/{backups.origin.root}"
+    status.is_inherited = backups.origin is not None and not status.restored_backup
+    unfinished = {node_id for part in parts for node_id in unreported_brokers(part, image.nodes)}
+    awaits_alerts = erasure.has_alert_copies and len(parts) == 1
+    querying = {
+        node_id for node_id, each in brokers.items() if each and erasure.number in each.follow_ups
+    }
+    is_missed = any(each and erasure.number in each.missed_follow_ups for each in brokers.values())
+    unfinished |= querying
+    if awaits_alerts and not querying and not is_missed:
+        unfinished.update(_evaluators(image))
+    for broker in brokers.values():
+        if broker and broker.backup_problem and status.waits_for_backup:
+            status.backup_problem = broker.backup_problem
+    for node_id in sorted(unfinished):
+        broker = brokers.get(node_id)
+        problems = [broker.problems.get(part.number, "") if broker else _DOWN for part in parts]
+        replicas = (
+            f"{topic.name}-{number}"
+            for topic in topics
+            for number, partition in enumerate(topic.partitions)
+            if node_id in partition.replicas
+        )
+        status.unfinished_brokers.add(node_id=node_id, replicas=replicas, problem=max(problems))
+    is_clean = all(part.are_replicas_clean and part.is_backup_clean for part in parts)
+    if is_clean and not unfinished:
+        status.is_complete = not awaits_alerts
+        status.missed_alerts = awaits_alerts and is_missed
+    return status
+
+
+def _evaluators(image: Image) -> Sequence[int]:
+    """Return the broker that evaluates alerts, or else the brokers that could."""
+    topic = image.topic(ALERT_STATE_TOPIC)
+    if topic is None:
+        return ()
+    partition = topic.partitions[0]
+    return partition.replicas if partition.leader_id is None else [partition.leader_id]

@@ -1,0 +1,64 @@
+"""A witness shows whether a bucket still has the objects that an erasure has replaced."""
+
+import pytest
+
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.old_versions import old_versions_remain
+from tests.fakes.memory_store import MemoryBucket, MemoryStore
+
+
+class VersionedStore(MemoryStore):
+    supports_versions = True
+
+    def __init__(self):
+        super().__init__(MemoryBucket())
+        self.is_versioning = True
+        self.versions = {}
+        self.error = None
+
+    async def _version(self, key):
+        if not self.is_versioning:
+            return ""
+        self.versions[key] = await self.get(key)
+        return "v1"
+
+    async def _read_version(self, key, version):
+        if self.error:
+            raise self.error
+        if key not in self.versions:
+            raise MissingObjectError
+        return self.versions[key]
+
+
+async def test_old_versions_remain_until_they_are_deleted_even_if_versioning_stops():
+    store = VersionedStore()
+    assert await old_versions_remain(store, "witness")
+    store.is_versioning = False
+    assert await old_versions_remain(store, "witness")
+    store.versions.clear()
+    store.is_versioning = True
+    assert not await old_versions_remain(store, "witness")
+
+
+@pytest.mark.parametrize(("is_versioning", "had_objects"), [(False, True), (True, False)])
+async def test_an_erasure_that_left_no_versions_stays_complete(is_versioning, had_objects):
+    store = VersionedStore()
+    store.is_versioning = is_versioning
+    assert not await old_versions_remain(store, "witness", had_objects=had_objects)
+    store.is_versioning = True
+    assert not await old_versions_remain(store, "witness")
+
+
+async def test_a_version_that_cannot_be_read_does_not_count_as_deleted():
+    store = VersionedStore()
+    store.error = StoreError(Cause.DENIED, "access is denied")
+    assert await old_versions_remain(store, "witness")
+    store.error = StoreError(Cause.UNREACHABLE, "no response")
+    with pytest.raises(StoreError):
+        await old_versions_remain(store, "witness")
+
+
+async def test_a_store_without_versions_gets_no_witness():
+    bucket = MemoryBucket()
+    assert not await old_versions_remain(MemoryStore(bucket), "witness")
+    assert not bucket.objects
