@@ -86,8 +86,12 @@ class Groups:
                 continue
             shards = machine.app.shards
             for runtime in shards.serving():
+                # A draining shard is frozen, and its next owner assigns any newer topics.
+                topics = runtime.core.topics if runtime.is_draining else shards.topics
                 for group in runtime.core.state.groups.values():
-                    self._look_at(group, machine.host, shards.topics)
+                    if topics is not shards.topics:
+                        self._world.count("draining_groups_with_old_topics")
+                    self._look_at(group, machine.host, topics)
 
     def _look_at(self, group: Group, host: str, topics: object) -> None:
         try:

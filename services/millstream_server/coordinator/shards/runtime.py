@@ -92,6 +92,12 @@ class ShardRuntime(Generic[Machine]):
         self._bug: asyncio.Future[Exception] = self._loop.create_future()
         self._task = self._loop.create_task(self._run(), name=f"shard-{lease.shard}")
 
+    @property
+    def is_draining(self) -> bool:
+        """True after ``drain``. The state then no longer changes, and the shard's next owner
+        handles any later changes in the cluster."""
+        return self._draining
+
     # Requests
 
     def submit(self, handler: Handler[Machine, T], done: Done, *, essential: bool = False) -> None:
