@@ -21,6 +21,9 @@ class RaftConfig(Struct, frozen=True):
     #: A leader steps down if it receives no responses from a majority for this long, so that
     #: callers do not wait for an isolated leader.
     leader_fallback_ms: int = 1_000
+    #: While terms follow each other quickly, the three timeouts above grow by a common factor,
+    #: until the minimum election timeout reaches this value.
+    election_backoff_max_ms: int = 5_000
     #: The node writes a snapshot and trims the journal after this many entries or bytes. This
     #: limits the startup time and the memory usage, since the whole journal is kept in memory.
     snapshot_entries: int = 5_000

@@ -18,6 +18,7 @@ from millstream_raft.membership.members import (
     initial_membership,
     membership_command,
 )
+from millstream_raft.protocol.election_backoff import ElectionBackoff
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.protocol.message_filter import MessageFilter, NodeView
 from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
@@ -27,6 +28,7 @@ from millstream_raft.raft_messages import (
     KIND_BATCH,
     KIND_NOTHING,
     AppendEntries,
+    AppendReply,
     EntriesLost,
     Envelope,
     InstallSnapshot,
@@ -100,6 +102,7 @@ class RaftCore:
         self._last_contact_ms: dict[int, int] = {}
         self._leader_seen_ms: int | None = None
         self._extension = TimeoutExtension(config.election_timeout_min_ms)
+        self._backoff = ElectionBackoff(config)
         # The term in which this node resigned as the leader because it is stopping.
         self._left_term: int | None = None
         self._enter()
@@ -132,7 +135,9 @@ class RaftCore:
             self._node._SyncObj__raftElectionDeadline = math.inf
         if self._journal.size_bytes > self._config.snapshot_journal_bytes:
             self._node.forceLogCompaction()
+        term_before, led_before = self.term, self.leads
         self._node.doTick(0)
+        self._adjust_timeouts(term_before, led_before=led_before)
         if not may_stand:
             self._postpone_election(self._config.election_timeout_max_ms)
         self._follow_membership()
@@ -154,7 +159,9 @@ class RaftCore:
             self._last_contact_ms = dict.fromkeys(
                 self._members.followers, self._clock.monotonic_ms()
             )
-        self._last_contact_ms[sender] = self._clock.monotonic_ms()
+        now_ms = self._clock.monotonic_ms()
+        self._last_contact_ms[sender] = now_ms
+        self._note_for_backoff(sender, envelope, now_ms)
         match envelope.message:
             case EntriesLost(index):
                 if index > self.commit_index:  # otherwise the message is outdated
@@ -179,11 +186,23 @@ class RaftCore:
         if is_follower and shows_loss(envelope, self.term, self.peer(sender)[1]):
             self._send_message(sender, EntriesLost(self._journal.last_index))
 
+    def _note_for_backoff(self, sender: int, envelope: Envelope, now_ms: int) -> None:
+        voters = self.membership.voters
+        if sender not in voters:
+            return
+        self._backoff.note_message(sender, len(voters), now_ms)
+        is_replication = isinstance(envelope.message, AppendEntries | InstallSnapshot | AppendReply)
+        if is_replication and envelope.sender_term == self.term:
+            self._backoff.note_replication(sender, now_ms)
+            self._node.scale_timeouts(self._backoff.factor)
+
     def connected(self, peer: int) -> None:
         """Record that messages can now be sent to a voter."""
         self._enter()
         self._connected.add(peer)
         self._last_contact_ms[peer] = self._clock.monotonic_ms()
+        if self.leader_id is None:  # elections may have failed for lack of this connection
+            self._cancel_backoff()
         self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
 
     def disconnected(self, peer: int) -> None:
@@ -192,7 +211,22 @@ class RaftCore:
         self._connected.discard(peer)
         if peer == self.leader_id:  # load does not close a connection, so the leader may be dead
             self._delay_election(-self._extension.cancel())
+        if self.leader_id in (peer, None) or not self._reaches_majority():
+            self._cancel_backoff()
         self._node._SyncObj__transport._onNodeDisconnected(VoterNode(peer))
+
+    def _reaches_majority(self) -> bool:
+        voters = self.membership.voters.keys()
+        return 2 * len(voters & {self.node_id, *self._connected}) > len(voters)
+
+    def _cancel_backoff(self) -> None:
+        was_lengthened = self._backoff.factor > 1
+        self._backoff.reset()
+        if was_lengthened:
+            self._node.scale_timeouts(self._backoff.factor)
+            running_s = self._node._SyncObj__raftElectionDeadline
+            shortened_ms = self._clock.monotonic_ms() + self._node.draw_election_timeout_ms()
+            self._node._SyncObj__raftElectionDeadline = min(running_s, shortened_ms / 1000)
 
     def propose(self, content: bytes, done: ProposalDone) -> None:
         """Add an entry to the log at the next tick, if this node still leads then."""
@@ -418,14 +452,25 @@ class RaftCore:
             isinstance(message, AppendEntries | InstallSnapshot) and message.term >= self.term
         )
         began_ms = self._clock.monotonic_ms()
+        term_before, led_before = self.term, self.leads
         self._node._SyncObj__transport._onMessageReceived(node, to_pysyncobj(message))
         self._fail_again()
+        self._adjust_timeouts(term_before, led_before=led_before)
         if from_leader:
             self._leader_seen_ms = self._clock.monotonic_ms()
             # Loading a large snapshot may take as long as an election timeout. The leader's
             # messages wait to be read during that time, but the library counts it as silence.
             busy_ms = self._leader_seen_ms - began_ms
             self._delay_election(busy_ms + self._extension.note_message(self.term, began_ms))
+
+    def _adjust_timeouts(self, term_before: int, *, led_before: bool) -> None:
+        """Follow a step of the library, which may have changed the term or this node's role."""
+        if self.term != term_before:
+            self._backoff.note_new_term(self._clock.monotonic_ms())
+            self._node.scale_timeouts(self._backoff.factor)
+        if led_before and not self.leads:
+            # The library's timer expired while this node led, so it would depose its successor.
+            self._postpone_election(self._node.draw_election_timeout_ms())
 
     def _delay_election(self, delay_ms: int) -> None:
         self._node._SyncObj__raftElectionDeadline += delay_ms / 1000

@@ -52,11 +52,22 @@ class PySyncObjNode(syncobj.SyncObj):  # type: ignore[misc]
     ) -> None:
         """Raises UnsupportedPySyncObj."""
         self.apply, self.send = apply, send
+        self._config = config
         with replaced_parts(lambda path: journal, lambda *_: snapshots):
             super().__init__(VoterNode(node_id), [], _settings(config), transportClass=_Transport)
         for name in INSTANCE_ATTRIBUTES:
             if not hasattr(self, name):
                 raise UnsupportedPySyncObj(f"pysyncobj lacks {name}")
+
+    def scale_timeouts(self, factor: float) -> None:
+        """Use a multiple of the configured timeouts. A running election timer is not changed."""
+        self.conf.raftMinTimeout = factor * self._config.election_timeout_min_ms / 1000
+        self.conf.raftMaxTimeout = factor * self._config.election_timeout_max_ms / 1000
+        self.conf.leaderFallbackTimeout = factor * self._config.leader_fallback_ms / 1000
+
+    def draw_election_timeout_ms(self) -> int:
+        """Return a random time between the current minimum and maximum election timeouts."""
+        return round(1000 * float(self._SyncObj__generateRaftTimeout()))
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> list[bytes] | None:
         return self.apply(self.raftLastApplied + 1, command)

@@ -59,12 +59,14 @@ _GLOBALS = (
 _METHODS = (
     "_SyncObj__doApplyCommand",
     "_SyncObj__parseChangeClusterRequest",
+    "_SyncObj__generateRaftTimeout",
     "_SyncObj__loadDumpFile",
     "_SyncObj__onMessageReceived",
     "_SyncObj__setState",
     "_applyCommand",
     "_isLeader",
     "_getLeader",
+    "conf",
     "doTick",
     "forceLogCompaction",
 )

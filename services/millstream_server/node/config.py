@@ -641,7 +641,8 @@ class NodeConfig(BaseModel):
         300,
         "A metadata node starts an election after it receives nothing from the Raft leader for a "
         "random time between this value and twice this value. While the leader's heartbeats arrive "
-        "late, the node waits up to twice this value in addition.",
+        "late, the node waits up to twice this value in addition. While elections follow each "
+        "other quickly, the node doubles the value for each, up to 5 seconds.",
         ge=100,
         le=60_000,
     )

@@ -3,14 +3,21 @@
 It measures idle CPU, commit latency and throughput, and the gap in commits when the leader is
 killed (ROUNDS times). With an image of PARTITIONS partitions, it also measures how long it takes to
 write a snapshot, load it and catch up a follower, and how long this stalls the Raft thread.
+
+``ONLY=starved`` instead pauses each voter for 95% of STARVED_SECONDS, as a starved machine does. It
+counts the terms and the commits, and then measures the gap when the leader is killed.
 """
 
 import asyncio
 import json
+import os
 import random
+import signal
 import sys
 import tempfile
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -32,6 +39,9 @@ _PARTITIONS_PER_TOPIC = 1_000
 _BROKERS = 3
 _FENCED = 101
 _WINDOWS = ((1, 500), (100, 20_000))
+# A starved voter runs for this long between pauses, whose lengths are exponentially distributed.
+_SLICE_S = 0.03
+_PAUSE_S_MEAN = 0.6
 
 
 class Died(Exception):
@@ -236,6 +246,34 @@ async def measure_gaps(quorum: Quorum, rounds: int) -> dict[str, Any]:
     }
 
 
+async def _starve(voter: VoterProcess, until_s: float) -> None:
+    while time.monotonic() < until_s:
+        os.kill(voter.pid, signal.SIGSTOP)
+        try:
+            await asyncio.sleep(random.expovariate(1 / _PAUSE_S_MEAN))
+        finally:
+            os.kill(voter.pid, signal.SIGCONT)
+        await asyncio.sleep(_SLICE_S)
+
+
+async def measure_starvation(quorum: Quorum, seconds: int) -> dict[str, Any]:
+    """Count the terms and the commits while all voters are paused most of the time."""
+    first_term = (await quorum.at_leader("status"))["term"]
+    writer = Writer(quorum)
+    began_s = time.monotonic()
+    try:
+        await asyncio.gather(*(_starve(voter, began_s + seconds) for voter in quorum.voters))
+        times_s = [began_s, *writer.times_s, time.monotonic()]
+    finally:
+        await writer.stop()
+    return {
+        "seconds": seconds,
+        "terms": (await quorum.at_leader("status"))["term"] - first_term,
+        "commits": len(times_s) - 2,
+        "gap_ms_max": round(1000 * max(after - before for before, after in pairwise(times_s))),
+    }
+
+
 class Watcher:
     """Follows the image over gRPC as any node does."""
 
@@ -340,19 +378,33 @@ async def measure_commits(quorum: Quorum) -> list[dict[str, Any]]:
     return figures
 
 
-async def run(rounds: int, seconds: int, partitions: int) -> dict[str, Any]:
-    """Run all measurements in sequence on the same three voters."""
+@asynccontextmanager
+async def _running_quorum() -> AsyncIterator[Quorum]:
     with tempfile.TemporaryDirectory(prefix="millstream-raft-bench-") as folder:
         quorum = Quorum(Path(folder))
         try:
             await quorum.start()
-            idle = await measure_idle(quorum, seconds)
-            progress(f"idle CPU percent: {idle}")
-            commits = await measure_commits(quorum)
-            gaps = await measure_gaps(quorum, rounds)
-            image = await measure_image(quorum, partitions)
+            yield quorum
         finally:
             await quorum.stop()
+
+
+async def run_starved(rounds: int, seconds: int) -> dict[str, Any]:
+    """Starve three voters, and kill the leader while their timeouts are still lengthened."""
+    async with _running_quorum() as quorum:
+        starved = await measure_starvation(quorum, seconds)
+        progress(f"starved: {starved}")
+        return {"starved": starved, "gap_ms": await measure_gaps(quorum, rounds)}
+
+
+async def run(rounds: int, seconds: int, partitions: int) -> dict[str, Any]:
+    """Run all other measurements in sequence on the same three voters."""
+    async with _running_quorum() as quorum:
+        idle = await measure_idle(quorum, seconds)
+        progress(f"idle CPU percent: {idle}")
+        commits = await measure_commits(quorum)
+        gaps = await measure_gaps(quorum, rounds)
+        image = await measure_image(quorum, partitions)
     return {
         "idle_cpu_percent": idle,
         "commit_ms": {
@@ -373,10 +425,17 @@ def main() -> int:
     partitions = integer("PARTITIONS", 50_000)
     configure_logging("json", "warning")
     began_s = time.monotonic()
-    result = asyncio.run(run(rounds, seconds, partitions))
+    only = os.environ.get("ONLY", "")
+    if only == "starved":
+        result = asyncio.run(run_starved(rounds, integer("STARVED_SECONDS", 180)))
+        exercised = result["starved"]["commits"]
+    elif only:
+        sys.exit(f"ONLY={only} is unknown; the only choice is starved")
+    else:
+        result = asyncio.run(run(rounds, seconds, partitions))
+        exercised = result["image"]["partitions"]
     print_result({**result, "seconds": round(time.monotonic() - began_s, 1)})
-    exercised = result["gap_ms"]["rounds"] == rounds
-    return 0 if exercised and result["image"]["partitions"] else 1
+    return 0 if exercised and result["gap_ms"]["rounds"] == rounds else 1
 
 
 if __name__ == "__main__":
