@@ -3,7 +3,8 @@ result that its clients received.
 
 Variables:
 
-- MINUTES and SEED: the duration, and the seed of the schedule.
+- MINUTES and SEED: the duration of the faults, and the seed of their schedule. Starting, healing
+  and checking come on top, and take as long as the cluster keeps making progress.
 - FAULTS: the fault classes, such as ``F1,F4``. The default is all that work on this machine.
 - RATE: records per second for each writer.
 - TRANSACTIONS: ``0`` leaves out the clients that use transactions.

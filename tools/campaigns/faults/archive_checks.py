@@ -2,17 +2,19 @@
 
 import asyncio
 from collections import Counter
+from contextlib import suppress
 
 from millstream import TopicPartition
 from millstream_server.archive.store.errors import StoreError
 from tests.checker.archives import Manifest, garbage
 from tests.checker.clients.notes import Key
 from tests.checker.history import History
+from tests.checker.replicas import ReplicaFiles
 from tests.checker.stored_logs import Entry
 from tools.campaigns.faults.backups.leaks import TIERED
 from tools.campaigns.faults.backups.points import backup_keys
 from tools.campaigns.faults.transaction_ends import ends
-from tools.campaigns.faults.world import TIERED_TOPICS, World
+from tools.campaigns.faults.world import FSYNC, TIERED_TOPICS, World
 
 
 def _manifests(world: World) -> dict[Key, Manifest | None]:
@@ -39,6 +41,17 @@ def archive_backlog(world: World) -> dict[str, int]:
         published = manifest.head["end_offset"] if manifest else 0
         left[f"{key[0]}/{key[1]}"] = offsets[TopicPartition(*key)][1] - published
     return dict(+left)
+
+
+def awaited_eviction(world: World) -> dict[str, int]:
+    """Return an entry until some replica has evicted a segment. Brokers evict only at their
+    retention checks, and a short run on a slow machine may end before the first that is due."""
+    for folder in world.data_folders().values():
+        for number in range(world.topics[FSYNC]):
+            with suppress(FileNotFoundError):  # The broker is still running.
+                if ReplicaFiles(folder, world.ids[FSYNC], number).start_offset:
+                    return {}
+    return {FSYNC: 1}
 
 
 def archived_entries(world: World, history: History) -> dict[Key, list[Entry]]:

@@ -11,7 +11,7 @@ from random import Random
 
 from millstream import MillstreamError
 from tools.campaigns.faults.archive import Archive
-from tools.campaigns.faults.archive_checks import archive_backlog
+from tools.campaigns.faults.archive_checks import archive_backlog, awaited_eviction
 from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.catalogue import CLASSES
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
@@ -82,14 +82,14 @@ class Campaign:
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
-        world, backups = self.world, self.backups
+        world, backups, plan = self.world, self.backups, self.plan
         try:
             world.start()
             if backups:
                 backups.start()
             begin_s = time.monotonic()
             try:
-                self._disturb(draw(self.plan.seed, self.plan.seconds, self.plan.classes))
+                self._disturb(draw(plan.seed, plan.seconds, plan.classes, plan.skipped))
             except KeyboardInterrupt:
                 self.say("interrupted: healing, checking")
             seconds = time.monotonic() - begin_s
@@ -109,6 +109,7 @@ class Campaign:
             if world.archive:
                 self.say("waiting for the archive")
                 problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
+                problems += _wait_for_none("pending evictions", partial(awaited_eviction, world))
             world.end(world.nodes("broker"))
             verdict = reach_verdict(self, seconds)
             verdict.problems[:0] = problems + world.crashed_clients

@@ -4,7 +4,7 @@ A quiet start is followed by periods that each use a random subset of the fault 
 of the periods have no faults. The others have a fault about every five seconds.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from random import Random
 
@@ -26,10 +26,22 @@ class Planned:
     seed: int
 
 
-def draw(seed: int, seconds: float, classes: Sequence[str]) -> list[Planned]:
-    """Return the schedule of a campaign. Classes are dealt from a deck that is reshuffled when it
-    runs out, so that every class recurs."""
+def draw(
+    seed: int, seconds: float, classes: Sequence[str], skipped: Set[str] = frozenset()
+) -> list[Planned]:
+    """Return the schedule of a campaign. A run without faults is void, so a short schedule is drawn
+    again if its periods are quiet, or have only the classes that this machine skips."""
     random = Random(seed)
+    usable = set(classes) - skipped
+    has_time_for_fault = seconds > QUIET_S + BETWEEN_S[0]
+    while True:
+        planned = _draw_periods(random, seconds, classes)
+        if any(one.name in usable for one in planned) or not (usable and has_time_for_fault):
+            return planned
+
+
+def _draw_periods(random: Random, seconds: float, classes: Sequence[str]) -> list[Planned]:
+    """Classes are dealt from a deck that is reshuffled when it runs out, so that each recurs."""
     planned: list[Planned] = []
     pack: list[str] = []
     begin_s = QUIET_S

@@ -34,3 +34,9 @@ def test_every_class_comes_again_and_again() -> None:
 
 def test_without_classes_there_are_no_faults() -> None:
     assert draw(1, 600, ()) == []
+
+
+def test_every_short_schedule_has_a_fault_that_works_on_this_machine() -> None:
+    for seed in range(100):
+        planned = draw(seed, 30, ("F1", "F8"), skipped={"F8"})
+        assert "F1" in {one.name for one in planned}
