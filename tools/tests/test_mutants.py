@@ -5,7 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from tools.campaigns.simulation.mutants import Mutant, all_mutants, apply, copy_packages, simulate
+from tools.campaigns.simulation.mutants import (
+    Mutant,
+    all_mutants,
+    apply,
+    copy_packages,
+    python_path,
+)
+from tools.campaigns.simulation.player import Player
 
 MUTANTS = all_mutants()
 # The invariants of metadata, replication, producers, recovery, the archive and backups.
@@ -70,5 +77,6 @@ def test_the_simulator_finds_it(name: str, tmp_path: Path) -> None:
     (mutant,) = [one for one in MUTANTS if one.name.partition("-")[2] == name]
     copy_packages(tmp_path)
     apply(mutant, tmp_path)
-    found = simulate(tmp_path, 1, mutant.seed, faults=True, schedules=mutant.schedules)
-    assert found["violations"], f"seed {mutant.seed} no longer shows {name}"
+    with Player(python_path(tmp_path)) as player:
+        violations = player.violations(mutant.schedules, mutant.seed)
+    assert violations, f"seed {mutant.seed} no longer shows {name}"

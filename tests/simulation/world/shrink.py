@@ -11,7 +11,12 @@ Play = Callable[[Plan], Report]
 
 
 def shrink(
-    plan: Plan, found: Report, play: Play, plays_max: int = PLAYS_MAX
+    plan: Plan,
+    found: Report,
+    play: Play,
+    plays_max: int = PLAYS_MAX,
+    *,
+    is_time_up: Callable[[], bool] = lambda: False,
 ) -> tuple[Plan, Report]:
     """Return a plan with fewer faults that still has one of the violations, and its report.
 
@@ -26,6 +31,8 @@ def shrink(
         begin = 0
         smaller = False
         while begin < len(best.faults) and plays < plays_max:
+            if is_time_up():
+                return best, report
             faults = best.faults[:begin] + best.faults[begin + size :]
             plays += 1
             attempt = play(best.with_faults(faults))

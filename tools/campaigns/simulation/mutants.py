@@ -1,7 +1,7 @@
 """``make mutants``: plants bugs in production code, one at a time. The simulator must find each.
 
 A mutant is a diff in ``tests/simulation/mutants``. It is applied to a copy of the packages, and
-``tools.campaigns.simulation.sim`` runs on the copy. The mutant is *caught* if the simulator reports
+the schedules of ``make sim`` run on the copy. The mutant is *caught* if the simulator reports
 a violation. It *counts* only if it passes the schedules without faults, because a bug that any test
 would detect proves little. The unchanged code must pass the same seeds.
 
@@ -11,13 +11,15 @@ simulator has changed, other seeds are tried. Write the seed that catches it int
 Variables:
 
 - SEEDS and FIRST_SEED: the other seeds to try.
-- QUIET_SEEDS: the number of schedules without faults.
+- QUIET_SEEDS: the number of schedules without faults. They take most of the time, and 0 is enough
+  to check that the simulator still finds the bugs.
 - JOBS: the number of parallel processes.
 - ONLY: a substring of the names of the mutants to run.
 - RESUME: a file that stores the results, so that an interrupted campaign can continue. Missed
   mutants and changed diffs are tried again.
 """
 
+import compileall
 import json
 import os
 import re
@@ -31,9 +33,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 
 from tests.repository import ROOT
+from tools.campaigns.simulation.player import EndlessScheduleError, Player
 from tools.figures import integer, print_result, progress
 
 FOLDER = ROOT / "tests" / "simulation" / "mutants"
@@ -46,8 +48,6 @@ PACKAGES = (
 )
 # These violations mean that the cluster did not start, which does not count as a catch.
 _NO_CATCH = frozenset({"no-topics"})
-# The maximum time for one seed on a busy machine, in seconds.
-_SEED_S_MAX = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,62 +142,56 @@ class Trial:
         return self.counts and self.seed is not None
 
 
-def simulate(
-    target: Path, seeds: int, first_seed: int, *, faults: bool, schedules: str = ""
-) -> dict[str, Any]:
-    """Run the simulator on a copy until the first violation, and return its result line."""
-    environment = {
-        **os.environ,
-        "PYTHONPATH": python_path(target),
-        "SEEDS": str(seeds),
-        "FIRST_SEED": str(first_seed),
-        "FAULTS": str(int(faults)),
-        "SCHEDULES": schedules,
-        "JOBS": "1",
-        "SHRINK": "0",
-        "STOP": "1",
-        "MINUTES": "0",
-        "RESUME": "",
-    }
-    try:
-        done = subprocess.run(
-            [sys.executable, "-m", "tools.campaigns.simulation.sim"],
-            cwd=ROOT,
-            env=environment,
-            capture_output=True,
-            text=True,
-            timeout=_SEED_S_MAX * seeds,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        return {"failing_seeds": [], "violations": {}, "schedules": 0}
-    lines = done.stdout.splitlines()
-    if not lines:
-        raise RuntimeError(
-            f"the simulator exited with code {done.returncode}: {done.stderr[-2000:]}"
-        )
-    found: dict[str, Any] = json.loads(lines[-1])
-    return found
-
-
 def attempt(mutant: Mutant, seeds: int, first_seed: int, quiet_seeds: int) -> Trial:
     """Try to find a mutant."""
+    trial = Trial(mutant.name, mutant.digest, [], None, [])
     with tempfile.TemporaryDirectory(prefix="millstream-mutant-") as folder:
         target = Path(folder)
         copy_packages(target)
         apply(mutant, target)
-        trial = Trial(mutant.name, mutant.digest, [], None, [])
-        for first, count in ((mutant.seed, 1), (first_seed, seeds)):
-            found = simulate(target, count, first, faults=True, schedules=mutant.schedules)
-            trial.violations = sorted(found["violations"])
-            if found["failing_seeds"] and not set(trial.violations) <= _NO_CATCH:
-                trial.seed = found["failing_seeds"][0]
-                quiet = simulate(
-                    target, quiet_seeds, first_seed, faults=False, schedules=mutant.schedules
-                )
-                trial.quiet = sorted(quiet["violations"])
-                break
+        try:
+            with Player(python_path(target)) as player:
+                _catch(player, mutant, range(first_seed, first_seed + seeds), trial)
+                if trial.seed is not None:
+                    quiet = range(first_seed, first_seed + quiet_seeds)
+                    trial.quiet = _quiet_violations(player, mutant, quiet)
+        except EndlessScheduleError as error:
+            progress(f"{mutant.name}: {error}")
+            trial.seed = None
     return trial
+
+
+def _catch(player: Player, mutant: Mutant, other_seeds: range, trial: Trial) -> None:
+    for seed in dict.fromkeys((mutant.seed, *other_seeds)):
+        trial.violations = player.violations(mutant.schedules, seed)
+        if set(trial.violations) - _NO_CATCH:
+            trial.seed = seed
+            return
+
+
+def _quiet_violations(player: Player, mutant: Mutant, seeds: range) -> list[str]:
+    for seed in seeds:
+        violations = player.violations(mutant.schedules, seed, faults=False)
+        if violations:
+            return violations
+    return []
+
+
+def _unchanged_code_passes(schedules: Sequence[tuple[str, int]], jobs: int) -> bool:
+    """Run each (SCHEDULES value, seed) without a mutant."""
+
+    def share_passes(job: int) -> bool:
+        passes = True
+        with Player(python_path(ROOT)) as player:
+            for kind, seed in schedules[job::jobs]:
+                violations = player.violations(kind, seed)
+                if violations:
+                    progress(f"SCHEDULES={kind} FIRST_SEED={seed} fails unchanged: {violations}")
+                    passes = False
+        return passes
+
+    with ThreadPoolExecutor(jobs) as pool:
+        return all(list(pool.map(share_passes, range(min(jobs, len(schedules))))))
 
 
 def _load(path: Path | None) -> dict[str, Trial]:
@@ -238,13 +232,14 @@ def main() -> int:
     resume = Path(os.environ["RESUME"]) if os.environ.get("RESUME") else None
     mutants = [one for one in all_mutants() if os.environ.get("ONLY", "") in one.name]
     began = time.monotonic()
-    trials = _try_all(mutants, integer("JOBS", 2), resume, (seeds, first_seed, quiet_seeds))
+    for package in PACKAGES:  # Otherwise each copy may compile all its modules.
+        compileall.compile_dir(ROOT / package, quiet=1)
+    jobs = integer("JOBS", 2)
+    trials = _try_all(mutants, jobs, resume, (seeds, first_seed, quiet_seeds))
     caught = [trial for trial in trials if trial.caught]
     kinds = {mutant.name: mutant.schedules for mutant in mutants}
     shown = sorted({(kinds[trial.name], trial.seed or 0) for trial in caught})
-    sound = not any(
-        simulate(ROOT, 1, seed, faults=True, schedules=kind)["violations"] for kind, seed in shown
-    )
+    unchanged_passes = _unchanged_code_passes(shown, jobs)
     print_result(
         {
             "first_seed": first_seed,
@@ -254,12 +249,12 @@ def main() -> int:
             "caught": len(caught),
             "missed": [one.name for one in trials if one.counts and not one.caught],
             "do_not_count": [one.name for one in trials if not one.counts],
-            "unmutated_passes": sound,
+            "unmutated_passes": unchanged_passes,
             "seeds": {trial.name: trial.seed for trial in caught},
             "seconds": round(time.monotonic() - began, 1),
         }
     )
-    return 0 if trials and len(caught) == len(trials) and sound else 1
+    return 0 if trials and len(caught) == len(trials) and unchanged_passes else 1
 
 
 if __name__ == "__main__":

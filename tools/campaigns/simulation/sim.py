@@ -89,14 +89,15 @@ def main() -> int:
     totals = Totals.resumed()
     play_on(
         totals,
-        _schedules(kind, faults, integer("REPLICAS", 0)),
+        schedules_of(kind, faults=faults, replicas=integer("REPLICAS", 0)),
         lambda: totals.schedules >= seeds,
         lambda: f"{totals.schedules} schedules",
     )
     return _result(totals, complete=faults and not kind)
 
 
-def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
+def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int], Plan]:
+    """Return the function that draws the schedule of a seed, for a value of SCHEDULES."""
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
     if kind == "transactions":

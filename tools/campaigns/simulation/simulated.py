@@ -2,7 +2,8 @@
 
 Each failing schedule is shrunk, and its events are printed to stderr. Variables:
 
-- MINUTES: runs for this long, and overrides any other limit.
+- MINUTES: runs for this long, and overrides any other limit. Only the schedule in progress is
+  finished after that, and shrinking stops.
 - FIRST_SEED: the first seed.
 - JOBS: the number of parallel processes.
 - RESUME: a file that stores the totals, so that an interrupted campaign continues with the next
@@ -21,7 +22,7 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from itertools import count
-from multiprocessing import get_context, parent_process
+from multiprocessing import active_children, get_context, parent_process
 from pathlib import Path
 from threading import Thread
 from typing import Self
@@ -87,18 +88,20 @@ def play_on(
     minutes, resume = integer("MINUTES", 0), _resume()
     shrinks, stops = bool(integer("SHRINK", 1)), bool(integer("STOP", 0))
     begin, before_s = time.monotonic(), totals.seconds
+
+    def is_time_up() -> bool:
+        return bool(minutes) and before_s + time.monotonic() - begin >= minutes * 60
+
     plans = (draw(seed) for seed in count(totals.first_seed + totals.schedules))
     try:
         with closing(_played(plans, integer("JOBS", 1))) as played:
-            while minutes or not enough():
-                totals.seconds = before_s + time.monotonic() - begin
-                if minutes and totals.seconds >= minutes * 60:
-                    break
+            while not (is_time_up() if minutes else enough()):
                 plan, report = next(played)
+                totals.seconds = before_s + time.monotonic() - begin
                 totals.add(report)
                 if report.violations:
                     if shrinks:
-                        plan, report = shrink(plan, report, play)
+                        plan, report = shrink(plan, report, play, is_time_up=is_time_up)
                     progress(tell(plan, report))
                     if stops:
                         break
@@ -127,6 +130,9 @@ def _played(plans: Iterator[Plan], jobs: int) -> Iterator[tuple[Plan, Report]]:
             plan, report = under_way.popleft()
             yield plan, report.result()
     finally:
+        # Otherwise the pool would finish the schedules that it has queued for its processes.
+        for player in active_children():
+            player.terminate()
         pool.shutdown(cancel_futures=True)
 
 
