@@ -25,6 +25,22 @@ def test_backups_keep_the_invariants(name: str) -> None:
     assert REACHED[name] | {"points", "restores"} <= report.counts.keys()
 
 
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("name", "counter"),
+    [
+        ("commits-during-cuts", "transactions_committed"),
+        ("crashes-while-seeding", "crashes_in_seeding"),
+        ("restore-with-slow-broker", "seals"),
+    ],
+)
+def test_cuts_and_restores_survive_targeted_faults(name: str, counter: str) -> None:
+    plan = draw_scene(name, 1, BACKUP_SCENES)
+    report = play(plan)
+    assert report.violations == [], tell(plan, report)
+    assert {counter, "restores"} <= report.counts.keys()
+
+
 def test_interrupted_erasures_complete_and_are_deterministic() -> None:
     plan = draw_scene("interrupted-erasures", 1, BACKUP_SCENES)
     report = play(plan)

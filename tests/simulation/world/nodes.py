@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 
 CLUSTER_ID = "simulated"
 _PORT = 9092
-_LOG_PATH = "/data/log"
+LOG_PATH = "/data/log"
 _SEALED_SUFFIXES = (".outline", ".parquet", ".search")
 _STOP_S = 30.0
 # The scrub must find corruption before the schedule ends.
@@ -322,7 +322,7 @@ class BrokerMachine(Machine):
         app = BrokerApp(
             world.settings.broker,
             identity,
-            _LOG_PATH,
+            LOG_PATH,
             clock=process,
             files=self.disk,
             random=process.random,
@@ -376,7 +376,7 @@ class BrokerMachine(Machine):
     @property
     def stopped_cleanly(self) -> bool:
         """True if the disk has the marker of a clean shutdown."""
-        return self.disk.exists(f"{_LOG_PATH}/clean-shutdown")
+        return self.disk.exists(f"{LOG_PATH}/clean-shutdown")
 
 
 class SimReconnectProbe:

@@ -164,6 +164,9 @@ class BackupPlan:
     grace_ms: int = 1_000
     # True if the schedule waits until the unused objects are deleted, which takes long.
     awaits_cleanup: bool = False
+    # What disturbs the restore of a schedule with faults: "crashes" at random disk operations,
+    # "seeding-crashes" as each log appears, or a "slow-broker".
+    restore_fault: str = "crashes"
 
     @property
     def expires(self) -> bool:

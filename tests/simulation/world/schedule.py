@@ -113,6 +113,8 @@ def _restore(plan: Plan, report: Report, objects: dict[str, bytes], backup: Back
             report.violations.append((violation.name, violation.text))
         report.violations += world.errors()
         report.counts["restores"] = 1
+        if "crashes_in_seeding" in world.counts:
+            report.counts["crashes_in_seeding"] = world.counts["crashes_in_seeding"]
         report.events += world.loop.events
         report.trace ^= world.loop.trace
 

@@ -10,8 +10,8 @@ from tests.simulation.world.archive.plans import (
     UPLOADER_FAULTS,
     tiered,
 )
-from tests.simulation.world.plan import BackupPlan, Fault, Plan, WriterPlan
-from tests.simulation.world.scenes import leads, link, scene_plan
+from tests.simulation.world.plan import BackupPlan, Fault, Plan, ProgramPlan, WriterPlan
+from tests.simulation.world.scenes import SLOW, leads, link, scene_plan
 from tests.simulation.world.sealing.plans import SEALING_SCENES, sealed
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 
@@ -150,6 +150,40 @@ def _unclean_election_in_erasure(random: Random) -> Plan:
     return _backed_up(scene_plan(faults, _HASTY, lag_ms=10_000))
 
 
+def _commits_during_cuts(random: Random) -> Plan:
+    """One broker receives its markers late, and then its requests to capture the logs."""
+    driver, late, coordinator = 0, random.choice((1, 2)), 3
+    faults = [
+        replace(link(2.0, "delay", coordinator, late, 3.0), amount=0.3),
+        replace(link(5.0, "delay", driver, late, 4.0), amount=0.5),
+    ]
+    program = ProgramPlan("", 10_000, 15_000, 0.1, work_s=0.1, abort_share=0.0, bytes_max=40)
+    plan = scene_plan(
+        faults,
+        SLOW,
+        partitions=3,
+        replicas=1,
+        coordinators=1,
+        programs=tuple(replace(program, transactional_id=f"sdk{number}") for number in range(3)),
+        delay_s=(0.0002, 0.0004),
+        sync_s=((0.0001, 0.0003),) * 3,
+    )
+    return _backed_up(plan, backup=BackupPlan(interval_ms=400))
+
+
+def _crashes_while_seeding(random: Random) -> Plan:
+    """Each broker of the new cluster crashes as soon as a restored log appears on its disk."""
+    plan = scene_plan([], _WRITER, partitions=6, lasts_s=3.0)
+    backup = replace(_KEPT, restore_fault="seeding-crashes")
+    return _backed_up(_any_storage(plan, random), backup=backup)
+
+
+def _restore_with_slow_broker(random: Random) -> Plan:
+    """One broker of the new cluster still needs the source when the others have finished."""
+    plan = scene_plan([], _WRITER, partitions=2, lasts_s=random.uniform(3, 4))
+    return _backed_up(sealed(plan), backup=replace(_KEPT, restore_fault="slow-broker"))
+
+
 BACKUP_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -163,5 +197,8 @@ BACKUP_SCENES: dict[str, Callable[[Random], Plan]] = {
         _replica_added_in_erasure,
         _erasure_between_elections,
         _unclean_election_in_erasure,
+        _commits_during_cuts,
+        _crashes_while_seeding,
+        _restore_with_slow_broker,
     )
 }

@@ -6,7 +6,9 @@ from typing import Any
 
 from tests.checker.backups import Backup
 from tests.checker.history import History
+from tests.simulation.world.backups.restore_checks import RestoreChecks
 from tests.simulation.world.backups.secrets import is_secret
+from tests.simulation.world.backups.seeding_crashes import SeedingCrashes
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.clients import Reader
 from tests.simulation.world.nodes import Machine
@@ -18,6 +20,9 @@ _STEP_S = 0.05
 _CRASHES = 2
 # Seeding and copying a few partitions take about this many operations of a disk.
 _OPERATIONS_MAX = 300
+# The delay of each job on a slow broker, and how long the broker is slow.
+_SLOW_JOB_S = 0.2
+_SLOW_S = 5.0
 
 
 class _Consumer(Reader):
@@ -43,6 +48,8 @@ class Restore:
         self._logs = {at: log for at, log in backup.by_name().items() if at[0] in self._topics}
         self._consumers: list[_Consumer] = []
         self._is_healed = False
+        self._log_keys = list(backup.logs)
+        self._checks = RestoreChecks(world)
 
     def run(self) -> None:
         """Read all records during the restore, and again without the backup. Raises Violation."""
@@ -50,8 +57,8 @@ class Restore:
         bucket.update(self._objects)
         world.boot_all()
         self._until(lambda: world.decisions.newest and world.decisions.newest.backups.origin)
-        for machine in world.brokers if self._plan.faults else ():
-            self._crash(machine, _CRASHES)
+        if self._plan.faults:
+            self._inject_faults()
         self._read()
         self._until(lambda: not world.decisions.newest.backups.sources)
         for key, content in self._objects.items():
@@ -64,6 +71,22 @@ class Restore:
             machine.boot()
         self._read()
         self._until(lambda: not world.decisions.newest.backups.pending_erasures())
+
+    def _inject_faults(self) -> None:
+        world = self._world
+        match self._plan.backup.restore_fault:
+            case "crashes":
+                for machine in world.brokers:
+                    self._crash(machine, _CRASHES)
+            case "seeding-crashes":
+                for machine in world.brokers:
+                    SeedingCrashes(machine, self._log_keys)
+            case "slow-broker":
+                speed = world.faults_random.choice(world.brokers).speed
+                speed.extra_s = _SLOW_JOB_S
+                world.loop.call_in(_SLOW_S, setattr, speed, "extra_s", 0.0)
+            case unknown:
+                raise ValueError(f"no such fault of a restore: {unknown}")
 
     def _crash(self, machine: Machine, times: int) -> None:
         if not machine.running:
@@ -106,3 +129,5 @@ class Restore:
                 state = f"{errors} {world.logged[-3:]} {world.decisions.newest.backups}"
                 raise Violation("restore-stuck", " ".join(state.split()))
             world.run_for(_STEP_S)
+            if self._checks.found:
+                raise Violation(*self._checks.found[0])
