@@ -62,8 +62,8 @@ class Player:
 
 def _serve() -> None:
     # The controlling process does not need the simulator.
-    from tests.simulation.world.schedule import play
     from tools.campaigns.simulation.sim import schedules_of
+    from tools.campaigns.simulation.simulated import play
 
     for line in sys.stdin:
         request = json.loads(line)
