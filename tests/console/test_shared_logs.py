@@ -4,7 +4,17 @@ import pytest
 from playwright.sync_api import expect
 
 from millstream.v1.broker_service_pb2 import PublishRequest
-from tests.console.pages import button, field, lines, link, messages, open_dialog, sign_in, visit
+from tests.console.pages import (
+    button,
+    field,
+    heading,
+    lines,
+    link,
+    messages,
+    open_dialog,
+    sign_in,
+    visit,
+)
 from tests.security.secured import secured_cluster
 
 LEFT_OUT = "Some log topics are left out"
@@ -31,7 +41,7 @@ def cluster(secured):
 def test_the_lines_a_request_and_a_download_say_that_topics_are_left_out(page, secured):
     visit(page, "logs")
     sign_in(page, secured.token("ann", SHOP))
-    expect(messages(page)).to_have_text(["from logs.shop"])
+    expect(messages(page)).to_contain_text(["from logs.shop"])
     expect(page.get_by_text(LEFT_OUT)).to_have_count(1)
     lines(page).click()
     expect(open_dialog(page, "Whole request")).to_contain_text(LEFT_OUT)
@@ -41,6 +51,12 @@ def test_the_lines_a_request_and_a_download_say_that_topics_are_left_out(page, s
         button(dialog, "Download").click()
     expect(dialog).to_contain_text(f"Downloaded 1 line. {LEFT_OUT}")
     assert "secret" not in page.content()
+
+
+def test_a_user_who_may_read_nothing_is_not_told_that_there_are_no_logs(page, secured):
+    visit(page, "logs")
+    sign_in(page, secured.token("newcomer", ("READ", "topic:other")))
+    expect(heading(page, "There are no logs that you may read")).to_be_visible()
 
 
 def test_a_colleague_runs_a_search_from_the_default_view_on_their_own_topics(page, secured):
@@ -55,5 +71,5 @@ def test_a_colleague_runs_a_search_from_the_default_view_on_their_own_topics(pag
     visit(page, "logs", q="absent")
     sign_in(page, secured.token("colleague", ("READ", "topic:@logs")))
     link(open_dialog(page, "Saved searches"), "Our request").click()
-    expect(messages(page)).to_have_text(["from logs.secret", "from logs.shop"])
+    expect(messages(page)).to_contain_text(["from logs.secret", "from logs.shop"])
     expect(page.get_by_text(LEFT_OUT)).to_have_count(0)

@@ -29,6 +29,16 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
+  // The broker names the principal if ACLs apply to it.
+  if (isWithoutTopics(failure) && failure?.details.principal) {
+    return (
+      <Empty icon={Inbox} title="There are no logs that you may read">
+        <p>
+          If you expect some, ask an administrator for the permission READ on <code>@logs</code>.
+        </p>
+      </Empty>
+    );
+  }
   if (isWithoutTopics(failure) || (activity === "idle" && progress?.partitionsTotal === 0)) {
     return (
       <Empty icon={Inbox} title="There are no logs yet">
