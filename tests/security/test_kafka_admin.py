@@ -51,6 +51,14 @@ def test_each_creation_has_its_own_result(admin):
     assert described(admin) == ["good"]
 
 
+def test_an_acl_for_logs_matches_the_log_topics(admin):
+    assert codes(admin.ask("create_acls", creations=[creation("@logs")]).results) == ["none"]
+    assert described(admin, resource_name_filter="orders", pattern_type_filter=MATCH) == []
+    filters = [ANY | {"resource_name_filter": "logs.shop", "pattern_type_filter": MATCH}]
+    [result] = admin.ask("delete_acls", filters=filters).filter_results
+    assert [acl.resource_name for acl in result.matching_acls] == ["@logs"]
+
+
 def test_a_thousand_acls_share_one_audited_write(admin, monkeypatch):
     lines = []
     log = SimpleNamespace(info=lambda _, **line: lines.append(line))
