@@ -37,7 +37,7 @@ def test_headers_are_erased_and_the_command_counts_keys_and_names(node, folder, 
     with Producer(client(node)) as producer:
         producer.send("people", b"kept", key=b"ann")
         for name in ("host", "file", "service"):
-            producer.send("people", b"started", headers=[(name, b"/home/jdoe/app")])
+            producer.send("people", b"started", headers=[(name, b"/srv/jdoe/app")])
         producer.send("people", b"started", key=b"user:jdoe")
         producer.send("people", b"started", headers=[("by-jdoe", b"1")])
         producer.send("people", json.dumps({"users": {"jdoe": 1}}).encode())
@@ -99,6 +99,7 @@ def test_alerts_are_erased_after_a_restart_that_lost_the_query(node, folder, run
         assert users(admin.list_alert_history("logins")) == ["ann"]
 
 
+@pytest.mark.full
 def test_an_erasure_is_incomplete_while_a_bucket_keeps_old_versions(
     s3_server, tmp_path, run, monkeypatch
 ):

@@ -21,7 +21,7 @@ from millstream_server.broker.erasing.rules.plans import (
     check_request,
     unscanned_topics,
 )
-from millstream_server.broker.erasing.selection import Target, select_targets
+from millstream_server.broker.erasing.rules.selection import Target, select_targets
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access

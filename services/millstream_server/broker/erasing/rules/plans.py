@@ -7,7 +7,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
 from millstream_server.broker.erasing.rules.samples import SAMPLES_MAX
-from millstream_server.broker.erasing.selection import Target
+from millstream_server.broker.erasing.rules.selection import Target
 from millstream_server.erasure.wire import record_count
 from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
 

@@ -1,6 +1,6 @@
 """The query of an erasure, which finds text in more places than a search does.
 
-A search for ``jdoe`` ignores ``file=/home/jdoe/app.log``, or ``error`` would find every line of
+A search for ``jdoe`` ignores ``file=/srv/jdoe/app.log``, or ``error`` would find every line of
 error.log. An erasure must leave no copy of its text, so it also looks inside such headers, and on
 request in keys and names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
 reach therefore only adds matches: ``hunter2 NOT test`` must not spare a line of /test/app.log.

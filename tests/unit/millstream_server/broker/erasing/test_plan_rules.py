@@ -12,8 +12,8 @@ from millstream_server.broker.erasing.rules.plans import (
     check_request,
     unscanned_topics,
 )
+from millstream_server.broker.erasing.rules.selection import Target
 from millstream_server.broker.erasing.rules.split_lines import Piece, SplitLines
-from millstream_server.broker.erasing.selection import Target
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.logs.queries.language.erasure_query import ErasureQuery, LineContent
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures

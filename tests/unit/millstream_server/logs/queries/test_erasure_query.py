@@ -15,19 +15,19 @@ from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch, stored_kafka_batch
 
 IN_VALUES = [
-    (None, b"login of JDoe", []),
-    (None, b"started", [("user", b"jdoe-admin")]),
-    (None, b"started", [("host", b"jdoe-laptop")]),
-    (None, b"started", [("file", b"/home/JDOE/app.log")]),
-    (None, b'{"service":"shop"}', [("service", b"notebook-jdoe")]),
+    (None, b"login of JDoeVille", []),
+    (None, b"started", [("user", b"jdoeville-admin")]),
+    (None, b"started", [("host", b"jdoeville-laptop")]),
+    (None, b"started", [("file", b"/srv/JDOEVILLE/app.log")]),
+    (None, b'{"service":"shop"}', [("service", b"notebook-jdoeville")]),
 ]
 IN_KEYS_AND_NAMES = [
-    (b"user:jdoe", b"started", []),
-    (b"jdoe", None, []),
-    (rb'{"user":"jd\u006fe"}', b"started", []),
-    (None, b"started", [("seen-by-jdoe", None)]),
-    (None, b'{"users":[{"mr_jdoe":1}]}', []),
-    (None, rb'{"jd\u006fe":1}', []),
+    (b"user:jdoeville", b"started", []),
+    (b"jdoeville", None, []),
+    (rb'{"user":"jd\u006feville"}', b"started", []),
+    (None, b"started", [("seen-by-jdoeville", None)]),
+    (None, b'{"users":[{"mr_jdoeville":1}]}', []),
+    (None, rb'{"jd\u006feville":1}', []),
 ]
 RECORDS = [*IN_VALUES, *IN_KEYS_AND_NAMES, (b"ann", b"started", [("host", b"web")])]
 
@@ -46,7 +46,7 @@ async def test_a_scan_separates_the_matches_from_the_further_records(stored, bat
         further = []
         for offset in range(len(RECORDS)):
             request = pb.SearchSpanRequest(
-                query=erasure_plan('"jdoe"', anywhere=anywhere),
+                query=erasure_plan('"jdoeville"', anywhere=anywhere),
                 start_offset=offset,
                 end_offset=offset + 1,
                 for_erasure=True,
@@ -107,4 +107,4 @@ def test_a_condition_that_a_search_finds_in_one_piece_matches_the_line():
 
 def test_a_client_cannot_send_a_plan_as_a_search():
     with pytest.raises(QueryError):
-        parse_query(erasure_plan("jdoe", anywhere=True))
+        parse_query(erasure_plan("jdoeville", anywhere=True))

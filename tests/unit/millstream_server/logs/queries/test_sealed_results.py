@@ -163,14 +163,16 @@ async def test_archived_records_give_the_same_hits_and_counts(seed, tmp_path):
 @pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
 async def test_text_that_is_only_in_a_key_or_a_header_is_found(stored, tmp_path):
     contents = [
-        (b"customer-zebra", b"a", []),
-        (None, b"b", [("token", b"Bearer walrus")]),
-        (None, b"c", [("pelican", b"1")]),
-        (None, b"d", [("host", b"giraffe")]),
+        (b"customer-zebrafish", b"a", []),
+        (None, b"b", [("token", b"Bearer hippopotamus")]),
+        (None, b"c", [("woodpecker", b"1")]),
+        (None, b"d", [("host", b"chimpanzee")]),
     ]
     batches = [stored_batch([(offset, NOW_MS, *each)]) for offset, each in enumerate(contents)]
     sealed = stored(tmp_path, batches, group_bytes=1)
-    for offset, query in enumerate(("key=*zebra", "walrus", "pelican=*", "giraffe")):
+    for offset, query in enumerate(
+        ("key=*zebrafish", "hippopotamus", "woodpecker=*", "chimpanzee")
+    ):
         expected = await UnsealedLog(batches).search(query)
         assert [hit.record.offset for hit in expected.hits] == [offset]
         assert results_of(await sealed.search(query)) == results_of(expected), query
