@@ -132,8 +132,8 @@ def test_a_wrong_url_and_a_restored_folder_change_nothing_in_an_archive(folder, 
         folder.wait_until_holds(["shared"])
     shutil.copytree(tmp_path / "original", tmp_path / "restored")
 
-    # This archive even has the same keys, but not the marker.
-    without_marker = shutil.ignore_patterns("markers")
+    # This archive even has the same segments, but neither the marker nor the newest head.
+    without_marker = shutil.ignore_patterns("markers", "*.head.json")
     path = shutil.copytree(tmp_path / "archive", tmp_path / "wrong", ignore=without_marker)
     wrong = Archive(LocalStore(path), {"archive.url": path.as_uri()})
     before = wrong.find()

@@ -81,6 +81,11 @@ def tiered_by_default(configs: Mapping[str, str]) -> Mapping[str, str]:
     return configs if _obstacle(configs) else {REMOTE_STORAGE_ENABLE: "true", **configs}
 
 
+def lacks_default_tiering(stored: Mapping[str, str]) -> bool:
+    """Return True if a log topic would be tiered, had it been created after the archive."""
+    return REMOTE_STORAGE_ENABLE not in stored and not _obstacle(stored)
+
+
 def check_consistent(before: Mapping[str, str], after: Mapping[str, str]) -> None:
     """Check a topic's settings in a cluster with an archive. ``after`` includes the default
     retention. Raises ServiceError INVALID_CONFIG, but not for a contradiction that the topic

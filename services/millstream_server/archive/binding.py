@@ -2,8 +2,9 @@
 
 The first broker writes a marker with a random id in its name, and then stores the id in the
 metadata. An unmounted share, another bucket, or a folder that the brokers do not share lacks that
-marker. A broker never recreates it. An operator can replace a lost archive with one that has a new
-id, and thereby a new root, so no broker touches the old objects if they return.
+marker. A broker recreates it only in a store that has the cluster's newest objects. An operator can
+replace a lost archive with one that has a new id, and thereby a new root, so no broker touches the
+old objects if they return.
 """
 
 import asyncio
@@ -13,10 +14,12 @@ from random import Random
 import msgspec
 import structlog
 
+from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.manifests.names import cluster_folder
+from millstream_server.archive.manifests.names import cluster_folder, root_of
+from millstream_server.archive.recognition import witness_keys
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.probe import probe
@@ -53,7 +56,7 @@ class ArchiveBinding:
         # True if the latest check found the marker.
         self.usable = False
         # True if the marker was found, and has not been found missing since. An outage does not
-        # change this, so that a full disk can still evict archived segments.
+        # change this, so that the segments that have passed their check can still be evicted.
         self.allows_local_deletion = False
         self._cluster = cluster
         self._random = random
@@ -88,12 +91,7 @@ class ArchiveBinding:
         number = self._checks_begun = self._checks_begun + 1
         error = None
         try:
-            await self.store.get(key)  # The response to HEAD would not name a failure's cause.
-        except MissingObjectError:
-            error = StoreError(
-                Cause.WRONG_ARCHIVE,
-                f"{self.store.url} is not this cluster's archive: it lacks the marker {key}",
-            )
+            await self._find_marker(image, key)
         except StoreError as caught:
             error = caught
         if number > self._newest_result:
@@ -102,16 +100,59 @@ class ArchiveBinding:
         if error is not None:
             raise error
 
-    async def replace_lost(self) -> None:
-        """Bind the cluster to a new, empty archive at the same URL. Raises ServiceError unless the
-        store responds, and lacks the current marker."""
+    async def _find_marker(self, image: Image, key: str) -> None:
         try:
-            await self._replace_lost()
+            await self.store.get(key)  # The response to HEAD would not name a failure's cause.
+        except MissingObjectError:
+            if not await self._recognizes(image):
+                raise StoreError(
+                    Cause.WRONG_ARCHIVE,
+                    f"{self.store.url} is not this cluster's archive: it lacks the marker {key}",
+                ) from None
+            await self._put_marker(image.archive.archive_id)
+            _log.warning(
+                "the archive's marker was missing, and was written again",
+                path=key,
+                action="remove any lifecycle rule that expires current objects, because it will "
+                "also delete records; then run `millstream backup verify`",
+            )
+        except StoreError as error:
+            if error.cause is not Cause.COLD:  # A cold marker exists, and health reports its class.
+                raise
+
+    async def _recognizes(self, image: Image) -> bool:
+        """Return True if the store is the cluster's current archive. Raises StoreError."""
+        keys = witness_keys(image)
+        if not keys:
+            return await self._has_objects(root_of(image))
+        try:
+            for key in keys:
+                await self.store.size(key)
+        except StoreError as error:
+            if error.cause not in (Cause.MISSING_OBJECT, Cause.WRONG_ARCHIVE):
+                raise
+            return False
+        return True
+
+    async def _has_objects(self, folder: str) -> bool:
+        try:
+            return await anext(self.store.objects(folder), None) is not None
+        except StoreError as error:
+            if error.cause is not Cause.WRONG_ARCHIVE:
+                raise
+            return False
+
+    async def replace_lost(self) -> bool:
+        """Bind the cluster to a new, empty archive at the same URL, and return True. If the store
+        still has any of the cluster's data, keep that archive instead, and return False. Raises
+        ServiceError unless the store responds, and lacks the current marker."""
+        try:
+            return await self._replace_lost()
         except StoreError as error:
             message = f"the archive cannot be replaced: {error}; {error.action}"
             raise ServiceError(Reason.INVALID_REQUEST, message) from error
 
-    async def _replace_lost(self) -> None:
+    async def _replace_lost(self) -> bool:
         lost_id = self._cluster.image.archive.archive_id
         try:
             await self.confirm()
@@ -123,12 +164,20 @@ class ArchiveBinding:
                 Reason.INVALID_REQUEST,
                 f"the archive is not lost: {self.store.url} has this cluster's marker",
             )
-        new_id = self._random.randbytes(8).hex()
-        await self._put_marker(new_id)
-        await bind_archive(self._cluster, new_id, lost_id)
-        _log.warning("the archive was replaced", reason=f"an operator declared {lost_id} lost")
+        is_lost = not await self._has_objects(f"{root_of(self._cluster.image)}/data")
+        if is_lost:
+            new_id = self._random.randbytes(8).hex()
+            await self._put_marker(new_id)
+            await bind_archive(self._cluster, new_id, lost_id)
+            _log.warning("the archive was replaced", reason=f"an operator declared {lost_id} lost")
+        else:
+            await self._put_marker(lost_id)
+            _log.warning(
+                "an incomplete archive was accepted", reason="an operator declared it lost"
+            )
         self._is_probed = False
         await self.check()
+        return is_lost
 
     async def check_at_startup(self) -> None:
         """Raise ServiceError if a cluster's first archive is unusable, which is most likely a

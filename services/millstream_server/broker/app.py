@@ -393,6 +393,8 @@ class BrokerApp:
         from millstream_server.broker.archiving.archiver import Archiver
         from millstream_server.broker.archiving.context import ArchiverContext
         from millstream_server.broker.archiving.deleted_topics import DeletedTopics
+        from millstream_server.broker.archiving.eviction_checks import EvictionChecks
+        from millstream_server.broker.archiving.watching import Watching
 
         thread = self._thread("log-archiving", is_bulk=True)
         context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
@@ -400,6 +402,8 @@ class BrokerApp:
         self._archive_loops["broker-commits-uploads"] = context.commits.run
         self._archive_loops["broker-watches-for-copies"] = context.presences.run
         self._archive_loops["broker-removes-archived-topics"] = DeletedTopics(context).run
+        self._archive_loops["broker-checks-evictions"] = EvictionChecks(context).run
+        self._archive_loops["broker-watches-archive"] = Watching(context).run
         self._archive_loops["broker-backs-up"] = self._continuous.attach(context).run
 
     def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:

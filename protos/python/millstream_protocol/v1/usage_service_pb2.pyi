@@ -137,6 +137,8 @@ class ArchiveReport(_message.Message):
     CLEANUP_FAILS_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     COPY_ADDRESS_FIELD_NUMBER: _builtins.int
+    FAILED_CHECKS_FIELD_NUMBER: _builtins.int
+    HAS_COLD_OBJECTS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """The broker's `archive.url`."""
     problem: _builtins.str
@@ -145,6 +147,8 @@ class ArchiveReport(_message.Message):
     """True if the objects of a deleted topic cannot be deleted."""
     copy_address: _builtins.str
     """The address of a broker in a copy of this cluster that uses the same archive, if there is one."""
+    has_cold_objects: _builtins.bool
+    """True if a read found an object in a storage class that needs a restore before reading."""
     @_builtins.property
     def behind(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
         """The led partitions whose uploads fail or are overdue."""
@@ -161,6 +165,10 @@ class ArchiveReport(_message.Message):
     def paused(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
         """The led partitions whose settings pause their uploads."""
 
+    @_builtins.property
+    def failed_checks(self) -> _containers.RepeatedCompositeFieldContainer[Global___ArchiveFault]:
+        """The partitions whose segments stay on the disk, because the archive failed their check."""
+
     def __init__(
         self,
         *,
@@ -172,10 +180,12 @@ class ArchiveReport(_message.Message):
         cleanup_fails: _builtins.bool = ...,
         paused: _abc.Iterable[Global___ArchiveFault] | None = ...,
         copy_address: _builtins.str = ...,
+        failed_checks: _abc.Iterable[Global___ArchiveFault] | None = ...,
+        has_cold_objects: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "copy_address", b"copy_address", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "cleanup_fails", b"cleanup_fails", "copy_address", b"copy_address", "failed_checks", b"failed_checks", "has_cold_objects", b"has_cold_objects", "paused", b"paused", "problem", b"problem", "stopped", b"stopped", "unreadable", b"unreadable", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,6 +27,8 @@ PAGE = ".page.json"
 HEAD = ".head.json"
 # Follows the stem of the objects that belong to a backup, and that only the backup deletes.
 BACKUP = ".backup"
+# The folder of a backup's points, relative to the root.
+POINTS_FOLDER = "backups/points"
 NAME_PATTERN = r"\A([0-9]{12})-([0-9]+)-([0-9a-f]+)(?:\.[0-9a-z-]+)+\Z"
 _NAME = re.compile(NAME_PATTERN)
 # Paths and glob patterns give other characters a meaning.

@@ -95,12 +95,13 @@ class FolderStore(ObjectStore):
     async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
         pending = [folder]
         while pending:
-            folders, keys = await self._run(self._readers, partial(_scan, pending.pop()))
+            current = pending.pop()
+            folders, keys = await self._run(self._readers, partial(_scan, current), about=current)
             pending += folders
             keys = [key for key in keys if key > start_after]
             for start in range(0, len(keys), _PAGE_KEYS):
                 page = keys[start : start + _PAGE_KEYS]
-                yield await self._run(self._readers, partial(_describe, page))
+                yield await self._run(self._readers, partial(_describe, page), about=current)
 
     async def _folders(self, folder: str) -> list[str]:
         folders, _ = await self._run(self._readers, partial(_scan, folder))
@@ -120,17 +121,24 @@ class FolderStore(ObjectStore):
                     return use(SystemFile(descriptor))
             raise MissingObjectError
 
-        return await self._run(self._readers, job, needs_marker=key != self.marker_key)
+        return await self._run(self._readers, job, needs_marker=key != self.marker_key, about=key)
 
     async def _run(
-        self, threads: StoreThreads, job: Callable[[int], T], *, needs_marker: bool = True
+        self,
+        threads: StoreThreads,
+        job: Callable[[int], T],
+        *,
+        needs_marker: bool = True,
+        about: str = "",
     ) -> T:
-        """Call ``job`` on a thread with the descriptor of the root."""
+        """Call ``job`` on a thread with the descriptor of the root. A read needs no marker if the
+        path that it is ``about`` exists, because it then cannot mistake an unmount for a loss."""
+        proofs = [path for path in (self.marker_key, about) if path]
 
         def run() -> T:
             try:
                 with self._root() as root:
-                    if needs_marker and self.marker_key and not _describe([self.marker_key], root):
+                    if needs_marker and self.marker_key and not _describe(proofs, root):
                         raise StoreError(
                             Cause.WRONG_ARCHIVE, f"the folder lacks the marker {self.marker_key}"
                         )

@@ -59,7 +59,7 @@ class ObjectStore(ABC):
         self.url = url
         self.counters = StoreCounters()
         # The key of an object that is known to exist. An unmounted share looks like an empty
-        # folder, so a folder without this object fails all requests for other keys.
+        # folder, so a folder without this object fails all requests, except reads of what exists.
         self.marker_key = ""
         # Some keys whose latest read found the object in a cold storage class.
         self.cold_keys: set[str] = set()

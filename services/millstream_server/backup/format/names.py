@@ -13,7 +13,7 @@ The sequence number in a stem is that of the point for which the object is writt
 
 from random import Random
 
-from millstream_server.archive.manifests.names import BACKUP, Stem
+from millstream_server.archive.manifests.names import BACKUP, POINTS_FOLDER, Stem
 
 CHUNK = ".chunk.zst"
 MANIFEST = ".manifest.json"
@@ -33,7 +33,7 @@ def is_backup_object(name: str) -> bool:
 
 def points_folder(root: str) -> str:
     """Return the folder of the points to which the metadata can refer."""
-    return f"{root}/backups/points"
+    return f"{root}/{POINTS_FOLDER}"
 
 
 def checkpoints_folder(root: str) -> str:

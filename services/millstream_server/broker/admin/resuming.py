@@ -9,6 +9,11 @@ from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 
+_KEPT_ARCHIVE = (
+    "The archive still has records of this cluster, so it was kept, and its marker was written "
+    "again. `millstream health` reports missing objects as brokers find them."
+)
+
 
 class Resuming:
     """Lets an operator continue the uploads of a partition whose archive contradicts its log."""
@@ -47,6 +52,8 @@ class Resuming:
         await context.cluster.read_barrier()  # Another broker may have replaced the archive.
         replica = self._replicas.find(topic.topic_id, request.partition)
         replica.check_readable()
-        if request.archive_is_lost:
-            await context.archive.replace_lost()
-        return pb.ResumeArchivingResponse(outcome=await context.archiving.resume(replica.log.key))
+        is_kept = request.archive_is_lost and not await context.archive.replace_lost()
+        outcome = await context.archiving.resume(replica.log.key)
+        if is_kept:
+            outcome = f"{_KEPT_ARCHIVE} {outcome}".rstrip()
+        return pb.ResumeArchivingResponse(outcome=outcome)

@@ -64,6 +64,7 @@ class Archiver:
             if partition.manifest.is_led
         }
         context.broker.archiving.partitions = statuses
+        context.suspects.keep_only(self._partitions.keys())
 
     def _partition_of(self, replica: Replica) -> PartitionArchiver | None:
         image, key = self._context.broker.cluster.image, replica.log.key

@@ -14,6 +14,7 @@ from millstream_server.broker.archiving.commits import Commits
 from millstream_server.broker.archiving.pins import Pins
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError, Presences
 from millstream_server.broker.archiving.rules.timers import Retry
+from millstream_server.broker.archiving.suspects import Suspects
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
@@ -48,6 +49,7 @@ class ArchiverContext:
         self.commits = Commits(broker, self.interval_ms)
         self.presences = Presences(broker, archive, self.interval_ms)
         self.pins = Pins(broker.cluster, archive)
+        self.suspects = Suspects()
         self.turns = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
         # Held while temporary files exist, which limits their disk space.
         self.scratch = asyncio.Lock()

@@ -15,6 +15,7 @@ from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.erasing import Erasing
 from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
+from millstream_server.broker.archiving.repairing import Repairing
 from millstream_server.broker.archiving.restoring import Restoring
 from millstream_server.broker.archiving.resuming import resume
 from millstream_server.broker.archiving.retention import Retention
@@ -60,9 +61,11 @@ class PartitionArchiver:
         retention, trimming = Retention(manifest), Trimming(manifest)
         self._erasing = Erasing(manifest)
         collecting, restoring = Collecting(manifest), Restoring(manifest)
+        repairing = Repairing(manifest)
         self._steps = (
             _Step("publishing", self._is_publishing_due, self._publish, Retry()),
             _Step("restoring", restoring.is_due, restoring.run, Retry()),
+            _Step("repairing", repairing.is_due, repairing.run, Retry()),
             _Step("uploading", uploading.is_due, uploading.run, Retry()),
             _Step("retention", retention.is_due, retention.run, Retry()),
             _Step("trimming", trimming.is_due, trimming.run, Retry()),

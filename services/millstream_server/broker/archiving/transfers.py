@@ -12,7 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
 from millstream_server.archive.manifests.names import INDEX, OUTLINE, PARQUET, PartitionFolder, Stem
 from millstream_server.archive.segment_upload import SegmentUpload
-from millstream_server.archive.store.errors import CorruptSourceError
+from millstream_server.archive.store.errors import CorruptSourceError, StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.rules.outlines import batches_below
@@ -23,6 +23,7 @@ from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.log.log_reader import check_job_failure
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import LogChangedError, StorageError
+from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
 from millstream_server.storage.sealed.jobs import (
     Failed,
@@ -71,6 +72,16 @@ class SegmentCopies:
         self, segment: ArchivedSegment, offsets: range, stem: Stem, erased: ErasedOffsets = _NOTHING
     ) -> ArchivedSegment:
         """Write some offsets of an archived segment as a new one."""
+        try:
+            return await self._copy_part(segment, offsets, stem, erased)
+        except (StoreError, StorageError):
+            key = LogKey(self._folder.topic_id, self._folder.partition)
+            self._context.suspects.add(key, segment.names)
+            raise
+
+    async def _copy_part(
+        self, segment: ArchivedSegment, offsets: range, stem: Stem, erased: ErasedOffsets
+    ) -> ArchivedSegment:
         context, folder = self._context, self._folder
         aborted = await context.archive.manifests.aborted(folder, segment)
         upload = SegmentUpload(stem, offsets, segment.epochs, aborted)

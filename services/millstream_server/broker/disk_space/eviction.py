@@ -1,13 +1,10 @@
 """Evicts archived segments: for local retention, the disk limit and a nearly full disk.
 
-An eviction loses no record, so each replica decides by itself.
+Each replica decides by itself, and evicts only what it has just read back from the archive.
 """
 
 import asyncio
-import contextlib
-from collections.abc import Callable
 from functools import partial
-from itertools import starmap
 
 import structlog
 
@@ -18,13 +15,11 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import deleted_end, evictable_end
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
-from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.retention import LogPart
 
 _log = structlog.get_logger()
 # Eviction begins a little before space is tight, which would slow down catch-ups.
 _FREE_FACTOR = 10 / 9
-_CONFIRM_TIMEOUT_S = 1.0
 
 
 class Eviction:
@@ -44,25 +39,13 @@ class Eviction:
         archived = [replica for key, replica in self._replicas.by_key.items() if key in pointers]
         for replica in archived:
             await self._follow_start(replica)
-        if due := list(filter(self._may_be_due, archived)):
-            await self._confirm_marker()
-            await asyncio.gather(*map(self._retain, due))
+        await asyncio.gather(*map(self._retain, filter(self._may_be_due, archived)))
         excess_bytes = self._bytes_above_limit()
         if not is_freeing:
             wanted_bytes = round(_FREE_FACTOR * tight_below_bytes(context.disk.total_bytes))
             excess_bytes = max(excess_bytes, wanted_bytes - context.disk.free_bytes)
         if excess_bytes > 0:
             await self._free(archived, excess_bytes)
-
-    async def _confirm_marker(self) -> None:
-        """Update ``allows_local_deletion``, which only a missing archive clears, not an outage.
-        An unusable archive is already being checked every few seconds."""
-        from millstream_server.archive.store.errors import StoreError
-
-        if (archive := self._context.archive) is not None and archive.usable:
-            with contextlib.suppress(StoreError, TimeoutError):
-                async with asyncio.timeout(_CONFIRM_TIMEOUT_S):
-                    await archive.confirm()
 
     async def _follow_start(self, replica: Replica) -> None:
         log = replica.log
@@ -83,9 +66,9 @@ class Eviction:
 
     async def _retain(self, replica: Replica) -> None:
         now_ms, lasting = self._context.clock.wall_ms(), lasting_bytes(self._context, replica)
-        await self._evict(
-            replica, lambda end: replica.log.retention.retain_locally(now_ms, end, lasting)
-        )
+        end = evictable_end(self._context, replica)
+        job = partial(replica.log.retention.local_retention_end, now_ms, end, lasting)
+        await self._evict(replica, await try_on_writer(self._replicas, replica.log, job) or 0)
 
     def _bytes_above_limit(self) -> int:
         context, config = self._context, self._context.config
@@ -101,39 +84,40 @@ class Eviction:
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
         if not by_key:
             return
-        await self._confirm_marker()
 
         async def describe(replica: Replica) -> list[LogPart]:
             end = evictable_end(context, replica)
             job = partial(replica.log.retention.evictable_parts, end, now_ms)
             return await try_on_writer(self._replicas, replica.log, job) or []
 
-        async def evict(key: LogKey, offset: int) -> None:
-            retention = by_key[key].log.retention
-            await self._evict(by_key[key], lambda end: retention.evict_before(min(end, offset)))
-
         parts = await asyncio.gather(*map(describe, by_key.values()))
         starts = limit_plan.plan_evictions(dict(zip(by_key, parts, strict=True)), excess_bytes)
-        await asyncio.gather(*starmap(evict, starts.items()))
-        if not self.is_freeing():
+        evictions = (self._evict(by_key[key], offset) for key, offset in starts.items())
+        evicted_bytes = sum(await asyncio.gather(*evictions))
+        if evicted_bytes and not self.is_freeing():
             self.is_freeing = context.directory.trash.watch_due()
 
-    async def _evict(self, replica: Replica, evict: Callable[[int], int]) -> None:
-        """Call ``evict`` on the writer thread, with the offset up to which the log is archived."""
+    async def _evict(self, replica: Replica, wanted_end: int) -> int:
+        """Evict the segments below an offset, as far as the archive has passed their check. Return
+        their size."""
         log, generation = replica.log, replica.log.generation
-        end = evictable_end(self._context, replica)
+        end = min(wanted_end, evictable_end(self._context, replica))
         pointer = self._context.cluster.image.archive.pointer(*log.key)
-        if pointer is None or end <= log.evicted_end:
-            return
+        if pointer is None or end <= log.local_start_offset:
+            return 0
+        end = self._context.archiving.checked_end(replica, end)
+        if end <= log.local_start_offset:
+            return 0
 
         def job() -> int:
             if log.generation != generation:  # A truncation has invalidated the comparison.
                 return 0
             if log.has_evicted and log.evicted_newest_ms is None:  # A repair has lost the bound.
                 log.evicted_newest_ms = max(pointer.max_timestamp_ms, pointer.append_timestamp_ms)
-            return evict(end)
+            return log.retention.evict_before(end)
 
-        if size_bytes := await try_on_writer(self._replicas, log, job):
+        size_bytes = await try_on_writer(self._replicas, log, job) or 0
+        if size_bytes:
             _log.debug(
                 "archived segments evicted from the disk",
                 topic=replica.state.topic,
@@ -141,3 +125,4 @@ class Eviction:
                 end_offset=log.local_start_offset,
                 size_bytes=size_bytes,
             )
+        return size_bytes

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
+from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, lacks_default_tiering
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.broker.monitoring.archive_usage import has_tiered_topics, resume_advice
 from millstream_server.broker.replicas.archive_status import COPY_ADVICE
@@ -28,7 +29,10 @@ class _Affected(NamedTuple):
 
 
 def archive_findings(
-    image: Image, reports: Mapping[int, ArchiveReport], may_name: Callable[[str], bool]
+    image: Image,
+    reports: Mapping[int, ArchiveReport],
+    may_name: Callable[[str], bool],
+    is_log_topic: Callable[[str], bool],
 ) -> list[Finding]:
     """Return the problems of brokers, and then those of partitions. ``reports`` has an entry for
     each broker that responded, which is empty if the broker has no archive."""
@@ -36,6 +40,7 @@ def archive_findings(
         *_check_settings(image, reports),
         *_check_access(reports),
         *_check_partitions(image, list(reports.values()), may_name),
+        *_check_log_topics(image, may_name, is_log_topic),
     ]
     return [finding._replace(advisory=finding.severity is Severity.WARNING) for finding in findings]
 
@@ -74,6 +79,14 @@ def _check_access(reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
             f"{address} also uses it, and one cluster is a copy of the other: {COPY_ADVICE}"
         )
         yield Finding(Code.ARCHIVE_SHARED, Severity.WARNING, text)
+    cold_urls = [report.url for report in reports.values() if report.has_cold_objects]
+    if cold_urls:
+        text = (
+            f"objects in {cold_urls[0]} are in a cold storage class, so their records can be "
+            "neither read nor restored: move them back to a class that needs no restore before "
+            "reading, and correct the lifecycle rule that moved them"
+        )
+        yield Finding(Code.ARCHIVE_OBJECT_COLD, Severity.WARNING, text)
     failing = (node_id for node_id, report in sorted(reports.items()) if report.cleanup_fails)
     if node_ids := tuple(node_id for node_id in failing if not reports[node_id].problem):
         text = (
@@ -98,7 +111,35 @@ def _check_partitions(
         advice = resume_advice(found.topic)
         text = f"uploads of {found.text} have stopped: {found.first.reason}; {advice}"
         yield Finding(Code.ARCHIVE_STOPPED, Severity.WARNING, text)
+    failed_checks = (report.failed_checks for report in reports if not report.problem)
+    if found := _affected(image, failed_checks, may_name):
+        text = f"old segments of {found.text} stay on the brokers' disks: {found.first.reason}"
+        yield Finding(Code.ARCHIVE_CHECK_FAILING, Severity.WARNING, text)
     yield from _check_backlog(image, reports, may_name)
+
+
+def _check_log_topics(
+    image: Image, may_name: Callable[[str], bool], is_log_topic: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Only the log topics that are created after the archive use it by default."""
+    if not image.archive.archive_id:
+        return
+    skipped = sorted(
+        topic.name
+        for topic in image.topics.values()
+        if not topic.internal and lacks_default_tiering(topic.configs) and is_log_topic(topic.name)
+    )
+    if not skipped:
+        return
+    visible = list(filter(may_name, skipped))
+    command = f"millstream topic alter-config {next(iter(visible), 'TOPIC')}"
+    text = (
+        f"the archive is not used by {counted(len(skipped), 'log topic')}"
+        f"{examples(visible, len(skipped))}: run `{command} -s {REMOTE_STORAGE_ENABLE}=true`"
+        f"{' and likewise for the others' if len(skipped) > 1 else ''}, or set it to false for a "
+        "topic that should not be archived"
+    )
+    yield Finding(Code.ARCHIVE_SKIPS_TOPICS, Severity.WARNING, text)
 
 
 def _check_backlog(

@@ -65,6 +65,7 @@ def archive_report(replicas: Replicas) -> ArchiveReport | None:
         problem=f"{problem}; {problem.action}" if problem else "",
         cleanup_fails=bool(context.archiving.cleanup_error),
         copy_address=context.archiving.copy_address,
+        has_cold_objects=bool(context.archive.store.cold_keys),
     )
     faults_by_state = {
         public.ARCHIVE_STATE_PAUSED: report.paused,
@@ -81,6 +82,8 @@ def archive_report(replicas: Replicas) -> ArchiveReport | None:
                 backlog_bytes=status.backlog_bytes,
                 lag_ms=status.backlog_ms,
             )
+    for (topic_id, number), reason in context.archiving.failed_checks.items():
+        report.failed_checks.add(topic_id=topic_id, partition=number, reason=reason)
     for lost in lost_objects(archived):
         topic_id, number = lost.key
         report.unreadable.add(

@@ -83,6 +83,7 @@ class MonitoringServicer:
             image,
             {node_id: response.archive for node_id, response in reports.usage.items()},
             may_name,
+            self._context.config.log_topics.includes,
         )
         of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
         backups = self._backup_facts(reports.usage)

@@ -1,11 +1,15 @@
 """The progress of archiving, for metrics and health. A broker without an archive has none."""
 
 from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.log_key import LogKey
+
+if TYPE_CHECKING:
+    from millstream_server.broker.replicas.replica import Replica
 
 COPY_ADVICE = (
     "keep the original running, and stop the copy or set its archive.url to a copy of the archive; "
@@ -38,11 +42,15 @@ class ArchiveProgress:
     def __init__(self) -> None:
         # The dictionary is replaced, never changed.
         self.partitions: dict[LogKey, ArchiveStatus] = {}
+        # Why the archive failed the check before an eviction. This is replaced too.
+        self.failed_checks: dict[LogKey, str] = {}
         # Why the objects of a deleted topic cannot be removed.
         self.cleanup_error = ""
         # The address of a broker in a running copy of this cluster, which suspends deletions.
         self.copy_address = ""
         self.uploaded_segments = self.deleted_objects = self.failures = 0
+        # ``EvictionChecks.checked_end``. Without an archive, no offset is checked.
+        self.checked_end: Callable[[Replica, int], int] = lambda _replica, _wanted_end: 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None
         # ``Archiver.erase`` and ``Archiver.set_aside_lists``, likewise.

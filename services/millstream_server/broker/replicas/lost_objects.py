@@ -2,12 +2,11 @@
 
 from contextlib import suppress
 
-import google_crc32c
 import structlog
 from msgspec import Struct
 
 from millstream_server.archive.binding import ArchiveBinding
-from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.archive.integrity import find_defect
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.context import BrokerContext
@@ -17,7 +16,6 @@ from millstream_server.storage.model.log_key import LogKey
 _log = structlog.get_logger()
 # A lost bucket must not fill the memory and the health report.
 _PROBLEMS_MAX = 100
-_VERIFIED_BYTES = 2 * 1024 * 1024
 # A check may download a whole segment, so the pauses between failed checks grow to this factor.
 _BACKOFF_MAX = 32
 
@@ -83,24 +81,11 @@ class Problems:
         head = await manifests.head(folder, pointer)
         if (segment := await manifests.segment_at(folder, head, lost.offset)) is None:
             return True
-        parts = (segment.aborted, segment.outline, segment.index, segment.parquet)
-        objects = {folder.key(part.name): part for part in parts if part is not None}
-        for key, part in objects.items():
-            if await archive.store.size(key) != part.size_bytes:
+        for ref in segment.objects:
+            if await archive.store.size(folder.key(ref.name)) != ref.size_bytes:
                 return False
         watched.rounds_left -= 1
         if watched.rounds_left:
             return False
         watched.rounds_left = watched.pause = min(2 * watched.pause, _BACKOFF_MAX)
-        for key, part in objects.items():
-            if not await self._is_intact(archive, key, part):
-                return False
-        return True
-
-    async def _is_intact(self, archive: ArchiveBinding, key: str, part: ObjectRef) -> bool:
-        checksum = 0
-        for position in range(0, part.size_bytes, _VERIFIED_BYTES):
-            length = min(_VERIFIED_BYTES, part.size_bytes - position)
-            data = await archive.store.get_range(key, position, length)
-            checksum = google_crc32c.extend(checksum, bytes(data))
-        return checksum == part.crc32c
+        return await find_defect(archive.store, folder, segment) is None

@@ -35,6 +35,8 @@ def evictable_end(context: BrokerContext, replica: Replica) -> int:
 
 def evictable_bytes(context: BrokerContext, replica: Replica) -> int:
     """Return the disk space that this replica can free without losing a record."""
+    if context.archive is None or not context.archive.usable:
+        return 0  # No segment can pass the check before its eviction.
     segments = replica.log.retention.segments_below(evictable_end(context, replica))
     return sum(segment.disk_bytes for segment in segments)
 

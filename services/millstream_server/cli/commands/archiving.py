@@ -14,8 +14,9 @@ if TYPE_CHECKING:
     from millstream import Admin
 
 _REPLACEMENT = (
-    "replace the archive with an empty one, so that ALL topics lose the records that are only in "
-    "the archive"
+    "give up the archive, so that ALL topics lose the records that are missing from it and from "
+    "the brokers; an archive that still has records is kept, and any other is replaced with an "
+    "empty one"
 )
 
 

@@ -112,7 +112,7 @@ class LogRetention:
 
     # -- eviction --------------------------------------------------------------------------------
     def may_exceed_locally(self, now_ms: int) -> bool:
-        """Return False if calling ``retain_locally`` is pointless. Any thread may call this."""
+        """Return False if no segment exceeds the local retention. Any thread may call this."""
         config, segments = self._files.config, self._files.segments
         oldest, limit_ms, limit_bytes = (
             segments.all[0],
@@ -123,15 +123,15 @@ class LogRetention:
             return True
         return limit_bytes is not None and segments.size_bytes - oldest.disk_bytes >= limit_bytes
 
-    def retain_locally(self, now_ms: int, archived_end: int, lasting_bytes: int | None) -> int:
-        """Evict the segments below ``archived_end`` that exceed the local retention. Returns the
-        number of bytes removed. More segments may be due if that is not 0. Raises StorageError."""
+    def local_retention_end(self, now_ms: int, archived_end: int, lasting_bytes: int | None) -> int:
+        """Return the end of the segments below ``archived_end`` that exceed the local retention.
+        More segments may be due after their eviction. Raises StorageError."""
         files, config = self._files, self._files.config
         files.check()
         rolled, log_bytes = files.segments.all[:-1], self.counted_bytes(lasting_bytes)
         numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
         facts = (self._facts(rolled, number, now_ms) for number in numbers)
-        offset = start_after_retention(
+        return start_after_retention(
             self._as_counted(rolled, facts, log_bytes),
             log_bytes,
             replace(
@@ -143,7 +143,6 @@ class LogRetention:
             end_offset=archived_end,
             now_ms=now_ms,
         )
-        return self.evict_before(offset)
 
     def segments_below(self, offset: int) -> list[Segment]:
         """Return the rolled segments that end at or below an offset. Any thread may call this."""

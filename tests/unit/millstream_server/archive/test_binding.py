@@ -12,6 +12,7 @@ from millstream_metadata.image import EMPTY_IMAGE
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.binding import ArchiveBinding, marker_key
+from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.store.errors import Cause, StoreError
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
 from tests.waiting import until
@@ -63,7 +64,7 @@ async def test_a_broker_only_reads_from_an_archive_without_the_marker():
     await stray.check()
     assert stray.problem.cause is Cause.WRONG_ARCHIVE
     assert (stray.usable, stray.allows_local_deletion) == (False, False)
-    assert stray.store.requests == [("get", cluster.marker)]
+    assert stray.store.requests == [("get", cluster.marker), ("list", root_of(cluster.image))]
 
 
 async def test_a_new_cluster_with_the_same_id_keeps_the_old_marker():

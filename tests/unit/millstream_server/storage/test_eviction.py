@@ -99,7 +99,7 @@ def test_local_retention_evicts_only_archived_segments(limits, archived_end, loc
     log = log_of().log
     log.configure(LogConfig(**limits))
     assert log.retention.may_exceed_locally(5000) == bool(limits)
-    log.retention.retain_locally(5000, archived_end, None)
+    log.retention.evict_before(log.retention.local_retention_end(5000, archived_end, None))
     assert offsets(log) == (0, local_start, 40)
 
 

@@ -106,6 +106,8 @@ class Copying:
         plan = task.plan(plan)
         if task.leader_id is None:
             return await self._copier.copy(folder, task.previous, None, plan)
+        if plan.lost:  # The archive may share these objects.
+            self._context.suspects.add(task.key, plan.lost)
         source, pins = self._captures.source(cut_id, task.key), self._context.pins
         if task.previous and not task.force and has_lost_records(task.previous, source.state):
             raise ServiceError(Reason.VERSION_CONFLICT, lost_records_problem(task.topic))

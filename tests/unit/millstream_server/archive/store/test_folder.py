@@ -121,3 +121,15 @@ async def test_listings_skip_the_file_systems_own_folders(store, root, name):
         assert keys == {"marker", "cluster/partition=0/a"}
     finally:
         (root / name).chmod(0o700)
+
+
+async def test_a_folder_without_the_marker_returns_what_it_has_and_reports_no_loss(store, root):
+    await store.put("a/b", b"x")
+    (root / "a/empty").mkdir()
+    (root / "marker").unlink()
+    assert await store.get("a/b") == b"x"
+    assert [listed.key async for listed in store.objects("a")] == ["a/b"]
+    for call in (store.get("a/missing"), store.put("a/b", b"y")):
+        with pytest.raises(StoreError) as caught:
+            await call
+        assert caught.value.cause is Cause.WRONG_ARCHIVE

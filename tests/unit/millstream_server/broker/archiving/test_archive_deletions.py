@@ -11,6 +11,12 @@ def topic_keys(brokers) -> list[str]:
     return [key for key in brokers.keys(brokers.folder.root) if "/presence/" not in key]
 
 
+def make_outdated_copy(brokers) -> None:
+    """Leave the bucket without the marker and the newest head."""
+    brokers.bucket.delete(brokers.store.marker_key)
+    brokers.bucket.delete(brokers.folder.key(brokers.pointer.head))
+
+
 def delete_topic(brokers) -> None:
     metadata = brokers.metadata
     metadata.delete_topic(TOPIC)
@@ -117,7 +123,7 @@ async def test_a_sweep_deletes_only_uploads_that_cannot_be_committed(brokers):
 
 async def test_an_archive_without_the_marker_is_not_changed(brokers):
     await brokers.archive()
-    brokers.bucket.delete(brokers.store.marker_key)
+    make_outdated_copy(brokers)
     await until(lambda: "marker" in brokers.status.error)
     before = dict(brokers.bucket.objects)
     await brokers.write()
@@ -130,19 +136,24 @@ async def test_the_marker_is_confirmed_before_an_eviction(unstarted):
     brokers = unstarted
     await brokers.start(check_interval_ms=NEVER_MS, delete_delay_ms=NEVER_MS)
     await brokers.archive()
-    brokers.bucket.delete(brokers.store.marker_key)
+    make_outdated_copy(brokers)
     await brokers.configure(local_retention_ms=1)
     await until(lambda: "marker" in brokers.status.error)
     await brokers.inspections()
     assert brokers.log.local_start_offset == 0
 
 
-async def test_an_archive_that_does_not_respond_allows_evictions(unstarted):
+async def test_an_eviction_waits_for_an_archive_that_does_not_respond(unstarted):
     brokers = unstarted
     await brokers.start(check_interval_ms=NEVER_MS, delete_delay_ms=NEVER_MS)
     await brokers.archive()
-    brokers.store.hold("get", "/markers/")
-    await brokers.evict()
+    hold = brokers.store.hold("head", ".parquet")
+    await brokers.configure(local_retention_ms=1)
+    await hold.reached.wait()
+    await brokers.inspections()
+    assert brokers.log.local_start_offset == 0
+    hold.release()
+    await until(lambda: brokers.log.local_start_offset)
     assert brokers.log.local_start_offset == 10
 
 

@@ -41,9 +41,8 @@ def start(start_broker):
         config = with_config(upkeep_interval_ms=10, in_sync_check_ms=20, **changes)
         disk = SmallDisk(disk_bytes)
         disk.node = node = await start_broker(node_id, config=config, files=disk)
-        node.app.replicas.context.archive = SimpleNamespace(
-            allows_local_deletion=True, usable=False
-        )
+        node.app.replicas.context.archive = SimpleNamespace(allows_local_deletion=True, usable=True)
+        node.app.replicas.context.archiving.checked_end = lambda _replica, end: end
         return node
 
     return start

@@ -32,7 +32,12 @@ def fault(topic, **fields):
 
 
 def findings(*reports, image=IMAGE):
-    found = archive_findings(image, dict(enumerate(reports, 1)), lambda topic: topic != "hidden")
+    found = archive_findings(
+        image,
+        dict(enumerate(reports, 1)),
+        lambda topic: topic != "hidden",
+        lambda topic: topic != "orders",
+    )
     assert all(finding.advisory != (finding.code == "ARCHIVE_OBJECT_LOST") for finding in found)
     return {finding.code.removeprefix("ARCHIVE_"): finding.text for finding in found}
 
@@ -106,3 +111,36 @@ def test_uploads_are_behind_in_an_outage_only_with_a_backlog(size, is_paused, st
     usage = describe_uploads("logs", status)
     assert ArchiveState.Name(usage.state) == f"ARCHIVE_STATE_{state}"
     assert usage.problem.endswith("down")
+
+
+def test_cold_objects_are_reported_once():
+    cold = report(has_cold_objects=True)
+    assert "file:///a are in a cold storage class" in findings(cold, cold)["OBJECT_COLD"]
+
+
+def test_a_failed_check_before_an_eviction_is_reported_unless_an_outage_explains_it():
+    failed = [fault("logs")]
+    assert "a cause in logs" in findings(report(failed_checks=failed))["CHECK_FAILING"]
+    assert findings(report(problem="down", failed_checks=failed)).keys() == {"UNUSABLE"}
+
+
+def test_log_topics_from_before_the_archive_are_reported_with_the_command():
+    configs = {
+        "hidden": {},
+        "logs": {},
+        "logs.archived": TIERED,
+        "logs.compacted": {"cleanup.policy": "compact"},
+        "logs.opted-out": {"remote.storage.enable": "false"},
+        "orders": {},
+    }
+    topics = {
+        name.encode(): TopicState(name, name.encode(), False, own, ())
+        for name, own in configs.items()
+    }
+    image = replace(IMAGE, topics=topics)
+    assert not findings(report(), image=image)
+    bound = replace(image, archive=replace(image.archive, archive_id="id"))
+    text = findings(report(), image=bound)["SKIPS_TOPICS"]
+    assert "2 log topics" in text
+    assert "`millstream topic alter-config logs -s remote.storage.enable=true`" in text
+    assert "hidden" not in text
