@@ -19,6 +19,8 @@ class MemoryBucket:
         self.clock = clock or ManualClock()
         self.objects: dict[str, bytes] = {}
         self.modified_ms: dict[str, int] = {}
+        # These objects are in a storage class that needs a restore before reading.
+        self.cold_keys: set[str] = set()
         # Called with the operation and the key, just before a put or a delete takes effect.
         self.observers: list[Callable[[str, str], None]] = []
 
@@ -31,6 +33,8 @@ class MemoryBucket:
     def get(self, key: str) -> bytes:
         if key not in self.objects:
             raise MissingObjectError
+        if key in self.cold_keys:
+            raise StoreError(Cause.COLD, "the object is in a cold storage class")
         return self.objects[key]
 
     def delete(self, key: str) -> None:

@@ -4,7 +4,6 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.manifests.format import decode, encode
-from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.broker.archiving.pins import Pins
 from millstream_server.broker.archiving.suspects import Offer
 from millstream_server.broker.monitoring.own_archive import archive_report
@@ -142,15 +141,8 @@ async def test_an_expired_object_is_replaced_or_reported_without_a_read(brokers)
 
 async def test_cold_objects_are_reported_without_a_read_and_keep_the_local_copy(brokers):
     await brokers.archive()
-    cold_keys = {key_of(brokers), brokers.store.marker_key}
-    get = brokers.bucket.get
-
-    def get_unless_cold(key):
-        if key in cold_keys:
-            raise StoreError(Cause.COLD, "the object is in a cold storage class")
-        return get(key)
-
-    brokers.bucket.get = get_unless_cold
+    cold_keys = brokers.bucket.cold_keys
+    cold_keys.update((key_of(brokers), brokers.store.marker_key))
     await until(lambda: brokers.store.cold_keys == cold_keys)
     await brokers.configure(local_retention_ms=1)
     await until(lambda: report_of(brokers).failed_checks)

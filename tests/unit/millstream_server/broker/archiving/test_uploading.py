@@ -99,9 +99,10 @@ async def test_a_new_leader_continues_in_the_middle_of_its_file_while_a_trim_fai
     await brokers.write()
     await brokers.add_follower(2)
     await brokers.elect(2)
-    # The first entry can be neither trimmed nor replaced, because it begins below the log.
+    # The first entry can be neither trimmed nor repaired while it is unreadable.
     first = brokers.segments()[0]
-    brokers.bucket.delete(key := brokers.folder.key(first["outline"]["name"]))
+    key = brokers.folder.key(first["outline"]["name"])
+    brokers.bucket.cold_keys.add(key)
     await brokers.trim(5)
     await until(lambda: key in brokers.status.error)
     await brokers.configure(remote_log_copy_disable="false")
