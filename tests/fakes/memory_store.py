@@ -21,6 +21,8 @@ class MemoryBucket:
         self.modified_ms: dict[str, int] = {}
         # These objects are in a storage class that needs a restore before reading.
         self.cold_keys: set[str] = set()
+        # A retention period protects these objects from deletion.
+        self.locked_keys: set[str] = set()
         # Called with the operation and the key, just before a put or a delete takes effect.
         self.observers: list[Callable[[str, str], None]] = []
 
@@ -38,6 +40,8 @@ class MemoryBucket:
         return self.objects[key]
 
     def delete(self, key: str) -> None:
+        if key in self.locked_keys:
+            raise StoreError(Cause.LOCKED, "the object is locked")
         if key in self.objects:
             for observer in self.observers:
                 observer("delete", key)

@@ -11,7 +11,7 @@ from itertools import groupby
 
 from millstream_server.archive.manifests.format import ObjectRef, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
-from millstream_server.archive.store.errors import MissingObjectError
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import (
     POINT,
@@ -104,7 +104,18 @@ async def delete_all(store: ObjectStore, keys: Sequence[str]) -> None:
     """Delete objects. Points go first, so that no remaining point lacks an object."""
     for are_points in (True, False):
         if errors := await store.delete([key for key in keys if key.endswith(POINT) == are_points]):
-            raise next(iter(errors.values()))
+            raise min(errors.values(), key=lambda error: error.cause is Cause.LOCKED)
+
+
+async def delete_unless_locked(store: ObjectStore, keys: Sequence[str]) -> bool:
+    """Like ``delete_all``, but return False if the bucket's retention period keeps some objects."""
+    try:
+        await delete_all(store, keys)
+    except StoreError as error:
+        if error.cause is not Cause.LOCKED:
+            raise
+        return False
+    return True
 
 
 async def _collectable(store: ObjectStore, path: str, sequence: int) -> list[str]:

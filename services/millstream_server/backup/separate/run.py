@@ -20,9 +20,14 @@ from millstream_server.backup.copying.copier import Copier, Rewrite
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.names import published_folder
 from millstream_server.backup.format.point import PartitionBackup, Point
-from millstream_server.backup.garbage import delete_all, find_garbage
+from millstream_server.backup.garbage import delete_all, delete_unless_locked, find_garbage
 from millstream_server.backup.loader import BackupLoader
-from millstream_server.backup.points import publish_point, read_published, write_point
+from millstream_server.backup.points import (
+    publish_point,
+    published_names,
+    read_published,
+    write_point,
+)
 from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Round
@@ -210,9 +215,26 @@ class SeparateBackup:
             # The objects of a lost manifest stay for one more run, so that an operator who has
             # another copy of the manifest can still use them.
             return False
-        await delete_all(self._store, garbage)
+        if not await delete_unless_locked(self._store, garbage):
+            await self._collect_beside_locked(point)
+            return False
         await self._store.remove_unfinished()
         return True
+
+    async def _collect_beside_locked(self, newest: Point) -> None:
+        """Delete what no remaining point needs. A bucket that locks each object for a while always
+        has some old points, which stay restorable."""
+        store, root = self._store, self._root
+        try:
+            names = await published_names(store, root)
+            points = [await read_published(store, root, name) for name in names]
+            live = [newest, *(point for point in points if point.sequence < newest.sequence)]
+            garbage = await find_garbage(self._loader, root, live)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+            return
+        await delete_unless_locked(store, garbage)
 
     async def _copy(
         self, cut: Cut, tasks: Sequence[CopyTask]

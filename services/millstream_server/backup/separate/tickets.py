@@ -15,7 +15,7 @@ from millstream_server.archive.manifests.names import Stem
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import new_stem
 from millstream_server.backup.format.point import Point
-from millstream_server.backup.garbage import delete_all
+from millstream_server.backup.garbage import delete_unless_locked
 from millstream_server.backup.points import newest_point, published_names
 
 
@@ -55,17 +55,17 @@ class Ticket:
         return not {*self.earlier_names, own_name}.issuperset(names)
 
     async def withdraw(self) -> None:
-        """Remove the ticket."""
-        await delete_all(self._store, [self._key])
+        """Remove the ticket. A locked one stays, like that of a killed run."""
+        await delete_unless_locked(self._store, [self._key])
 
     async def release(self) -> Point | None:
         """Remove the ticket, and return the newest point if all others may be deleted."""
         await self.withdraw()
         newest = await newest_point(self._store, self._root)
-        tickets = await self._tickets()
+        tickets = [key for key in await self._tickets() if key != self._key]
         if newest is None or any(_sequence(key) >= newest.sequence for key in tickets):
             return None
-        await delete_all(self._store, tickets)
+        await delete_unless_locked(self._store, tickets)
         # Another run may have exchanged its ticket for a point just before the listing.
         return newest if newest == await newest_point(self._store, self._root) else None
 
