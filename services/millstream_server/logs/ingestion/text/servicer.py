@@ -19,6 +19,7 @@ from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
 from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.ingestion.text.json_array import may_be_array
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
@@ -27,7 +28,7 @@ from millstream_server.runtime.web.converter import Converter
 
 # The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
 _SLICE_BYTES = 2 * 1024
-# A larger or compressed body is checked on a thread.
+# A larger or compressed body, and a JSON array, is checked on a thread.
 _ON_LOOP_BYTES_MAX = 256 * 1024
 # If the headers leave less space than this in a record, long entries are rejected instead of split.
 _ENTRY_BYTES_MIN = 256
@@ -54,7 +55,7 @@ class LineServicer:
         """Store the entries of a request. Raises ServiceError."""
         upload.check_parameters(request)
         zone, body = upload.zone_of(request), request.text
-        if len(body) <= _ON_LOOP_BYTES_MAX and not compression_of(body):
+        if len(body) <= _ON_LOOP_BYTES_MAX and not (compression_of(body) or may_be_array(body)):
             text = upload.checked_text(body)
         else:
             text = await self._checker.request(upload.checked_text, body, slow=True)

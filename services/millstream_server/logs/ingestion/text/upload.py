@@ -11,6 +11,11 @@ from millstream.v1.line_service_pb2 import PushStreamsRequest, WriteLinesRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.encodings import is_binary
+from millstream_server.logs.ingestion.text.json_array import (
+    NotAnArrayError,
+    array_lines,
+    may_be_array,
+)
 from millstream_server.runtime.text.time_zones import zone_named
 
 BODY_BYTES_MAX = 15 * 1024 * 1024
@@ -74,8 +79,8 @@ def zone_of(request: WriteLinesRequest) -> tzinfo:
 
 
 def checked_text(body: bytes) -> bytearray:
-    """Return the decompressed body. It works in slices, so that its thread never holds the GIL
-    for long. Raises ServiceError."""
+    """Return the lines of a body, which may be compressed or a JSON array. It works in slices, so
+    that its thread never holds the GIL for long. Raises ServiceError."""
     decompressor, text, lines = Decompressor(), bytearray(), 0
     try:
         for start in range(0, len(body), _SLICE_BYTES):
@@ -92,4 +97,19 @@ def checked_text(body: bytes) -> bytearray:
     if is_binary(bytes(text[:_SLICE_BYTES])):
         problem = "the upload is not text: send lines, optionally compressed with gzip or zstd"
         raise ServiceError(Reason.INVALID_REQUEST, problem)
-    return text
+    return _lines_of_array(text) if may_be_array(text) else text
+
+
+def _lines_of_array(text: bytearray) -> bytearray:
+    """Return a line for each element, or the text itself if it is not one JSON array."""
+    lines = bytearray()
+    count = 0
+    try:
+        for line in array_lines(text):
+            lines += line + b"\n"
+            count += line.count(b"\n") + 1
+            if count > LINES_MAX:
+                raise too_large(f"{LINES_MAX:,} lines")
+    except NotAnArrayError:
+        return text
+    return lines
