@@ -16,6 +16,11 @@ _MARKS = {
 _WINDOWS_1252 = {
     0xDC00 + byte: bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(128, 256)
 }
+# Until the parts of a line are joined, the last private-use characters stand for invalid bytes.
+# Unlike Python's surrogates, they pass through a JSON parser.
+_PLACEHOLDERS = {0xDC00 + byte: 0x10FF00 + byte for byte in range(128, 256)}
+_SURROGATES = {placeholder: surrogate for surrogate, placeholder in _PLACEHOLDERS.items()}
+_PLACEHOLDER = re.compile("[\U0010ff80-\U0010ffff]")
 # A crash or a truncation leaves a long run of zeros in a text file, so a run counts only once.
 _CONTROLS = re.compile(r"\x00+|[\x02-\x06\x0e-\x1a]")
 _CONTROLS_MIN = 4
@@ -42,6 +47,24 @@ def decode(data: bytes, encoding: str) -> str:
         return data.decode()
     except UnicodeDecodeError:
         return data.decode(UTF_8, "surrogateescape").translate(_WINDOWS_1252)
+
+
+def decode_keeping_invalid_bytes(data: bytes) -> str:
+    """Decode UTF-8 that may begin or end inside a character, for ``restore_invalid_bytes``."""
+    return data.decode(UTF_8, "surrogateescape").translate(_PLACEHOLDERS)
+
+
+def ends_with_invalid_byte(text: str) -> bool:
+    """Return True if a result of ``decode_keeping_invalid_bytes`` may end inside a character."""
+    return _PLACEHOLDER.match(text[-1:]) is not None
+
+
+def restore_invalid_bytes(text: str) -> str:
+    """Finish decoding the concatenated results of ``decode_keeping_invalid_bytes``."""
+    if not _PLACEHOLDER.search(text):
+        return text
+    encodable = text.encode(errors="replace").decode()
+    return decode(encodable.translate(_SURROGATES).encode(UTF_8, "surrogateescape"), UTF_8)
 
 
 def is_binary(start: bytes) -> bool:

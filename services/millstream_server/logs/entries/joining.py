@@ -2,7 +2,9 @@
 
 Joining too much is worse than joining too little, because an entry has only the level and the
 fields of its first line. So a line needs a positive sign, and a stack trace joins only a line that
-announces a problem.
+announces a problem. No rule joins a line that begins like an event, such as
+``10:20:31.200 [main] INFO``. The lines of an exception's message have no sign of their own, so they
+stay joined only if a frame follows them.
 """
 
 import re
@@ -22,6 +24,20 @@ _LEVEL = re.compile(
     r"\s*[\[<]?(?:TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|FATAL|CRITICAL|SEVERE)\b(?![.(_]| =)"
 )
 _STRUCTURED = re.compile(r"\s*(?:\{\s*\"|(?:level|lvl|time|ts|msg)=)")
+_CLOCK = r"\d\d?:\d\d:\d\d"
+_LEVEL_WORD = r"(?:TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|FATAL|CRITICAL|SEVERE)"
+# The header of an event, even if its time is incomplete or in an unknown format.
+_EVENT_HEADER = re.compile(
+    # A time of day, possibly after a date or a level's letter
+    rf"[\[(<]?(?:[A-Z][a-z]{{2}},? ++){{0,2}}(?:[DIWEF]?\d[\w/.-]*+[ ,]++){{0,2}}{_CLOCK}"
+    # A level after a counter, or after a thread or another field in brackets
+    rf"|(?:\d[\d.,:]*+ ++|\[[^\]]*+\] *+)++[-|\[ ]*+{_LEVEL_WORD}\b"
+    # A level in lower case, or that of .NET or Serilog
+    r"|(?:\[(?:trace|debug|info|warn|warning|error|fatal|DBG|INF|WRN|ERR|FTL)\]"
+    r"|(?:trce|dbug|info|warn|fail|crit):) "
+)
+_PADDED_EVENT_HEADER = re.compile(rf"\s++\[?[\d/.: T-]*?{_CLOCK}.{{0,60}}?\b{_LEVEL_WORD}\b")
+_LEVEL_ANYWHERE = re.compile(rf"(?<![\w.]){_LEVEL_WORD}(?![\w.(])")
 _LEADING_TIME = re.compile(r"\s?\[?\w")
 _PYTHON = re.compile(r"(?:  \+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
 _PYTHON_TOP_FRAME = re.compile(r'(?:  \| )?  File ".*, in (?:<module>|_run_module_as_main)$')
@@ -64,6 +80,8 @@ _JAVA_LEVEL = re.compile(r"(?:SEVERE|WARNING|INFO|CONFIG|FINE|FINER|FINEST): ")
 _NODE_LOCATION = re.compile(r"(?:node:[\w/]++|(?:file:)?/\S*\.[cm]?[jt]s):\d++$")
 _NODE_ERROR = re.compile(r"\w*Error\b")
 _SLOW_QUERY = "# Time: "
+# MariaDB omits the time if it is that of the previous query.
+_SLOW_QUERY_USER = "# User@Host: "
 # Matches every line that starts a trace or that may continue an ordinary line.
 _ANY_SIGN = re.compile(
     "|".join(
@@ -73,7 +91,7 @@ _ANY_SIGN = re.compile(
                 sign.pattern
                 for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE, _JAVA_HEADER, _NODE_LOCATION)
             ),
-            *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY)),
+            *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY, _SLOW_QUERY_USER)),
         )
     )
 )
@@ -113,6 +131,11 @@ class Joiner:
         elif start.startswith(_UNCAUGHT) or _QUALIFIED_EXCEPTION.match(start):
             self._trace = _Trace.MESSAGE
 
+    @property
+    def awaits_frame(self) -> bool:
+        """True if the last accepted line continues the entry only in case that a frame follows."""
+        return self._trace is _Trace.MESSAGE and self._free_lines > 0
+
     def accepts(self, text: str, has_time: bool) -> bool:
         """Return True if the line continues the entry."""
         if self._is_json or not self._continues(text, has_time):
@@ -132,11 +155,13 @@ class Joiner:
 
     def _continues(self, text: str, has_time: bool) -> bool:
         start = _start_of(text)
-        if self._start.startswith(_SLOW_QUERY):
-            return not start.startswith(_SLOW_QUERY)
         if self._count == 1 and _JAVA_LEVEL.match(start) and _JAVA_HEADER.match(self._start):
             self._start = start
             return True
+        if _begins_event(start, has_time):
+            return has_time and self._is_postgresql_part(text)
+        if self._start.startswith((_SLOW_QUERY, _SLOW_QUERY_USER)):
+            return self._continues_slow_query(start)
         if not has_time and self._is_logger_or_runtime_part(start):
             return True
         if _PYTHON.match(start):
@@ -144,8 +169,6 @@ class Joiner:
             return (is_chained or self._announces_trace()) and self._enter(_Trace.PYTHON_FRAMES)
         if start.startswith((" ", "\t")):
             return self._continues_indented(start, has_time)
-        if _LEVEL.match(start) or _STRUCTURED.match(start):
-            return False
         if start.startswith(_PYTHON_CHAIN):
             return self._trace is not _Trace.NONE and self._enter(_Trace.PYTHON_CHAIN)
         if self._trace is _Trace.PYTHON_FRAMES and _PYTHON_EXCEPTION.match(start):
@@ -163,10 +186,15 @@ class Joiner:
         if _SQL_CLAUSE.match(start) and _SQL.search(self._start):
             return not self._previous.endswith(";")
         if has_time:
-            return self._is_postgresql_part(text)
+            return False
         if _CLOSING.match(start):
             return self._count > 1
         return self._continues_message(start)
+
+    def _continues_slow_query(self, start: str) -> bool:
+        if start.startswith(_SLOW_QUERY_USER):
+            return self._previous.startswith(_SLOW_QUERY)
+        return not start.startswith(_SLOW_QUERY)
 
     def _is_logger_or_runtime_part(self, start: str) -> bool:
         """Return True for a line that only loguru, zap or Node.js writes in a stack trace."""
@@ -200,6 +228,8 @@ class Joiner:
             return True
         self._free_lines += 1
         if self._free_lines > _FREE_LINES_MAX or start.startswith(_GO + _UNCAUGHT):
+            return False
+        if _LEVEL_ANYWHERE.search(start) or _states_level(start):
             return False
         # No sign marks the end of a Python exception's message, except the next line's time.
         if self._trace is _Trace.PYTHON_END:
@@ -250,6 +280,24 @@ def are_unrelated(only_line: str, text: str) -> bool:
 def is_trace_line(text: str) -> bool:
     """Return True for the heading of a Python traceback, and for a frame."""
     return bool(_PYTHON.match(text) or _FRAME.match(text))
+
+
+def _begins_event(start: str, has_time: bool) -> bool:
+    """Return True if a line has the time, the level or the structure with which events begin."""
+    if start.startswith((" ", "\t")):
+        return _PADDED_EVENT_HEADER.match(start) is not None
+    if _LEVEL.match(start) or _STRUCTURED.match(start) or _EVENT_HEADER.match(start):
+        return True
+    # An exception or a statement may include a time, as in `time=2026-01-05T08:00:00Z`.
+    return has_time and not any(
+        sign.match(start) for sign in (_EXCEPTION, _TRACE_PART, _SQL_CLAUSE)
+    )
+
+
+def _states_level(start: str) -> bool:
+    """Return True if a line has a known format, which gives it a level."""
+    layer = recognize(start)
+    return layer is not None and "level" in layer.fields
 
 
 def _start_of(text: str) -> str:

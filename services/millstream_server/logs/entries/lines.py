@@ -1,7 +1,8 @@
 """Splits bytes into decoded lines, and knows the offset of each."""
 
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
-from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, new_split_id, split_point
+from millstream_server.logs.entries.split_ids import SplitIds
+from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, split_point
 
 # The offset of a line's first byte, and its text without the line ending.
 NumberedLine = tuple[int, str]
@@ -13,7 +14,7 @@ _PADDING = "\ufeff\0"
 class LineSplitter:
     """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``."""
 
-    def __init__(self, bytes_max: int, encoding: str | None, offset: int) -> None:
+    def __init__(self, bytes_max: int, encoding: str | None, offset: int, ids: SplitIds) -> None:
         #: The offset of the first byte that is held.
         self.offset = offset
         self.encoding = encoding
@@ -21,6 +22,9 @@ class LineSplitter:
         self.splits = 0
         #: The id of each piece's line, by the piece's offset. The caller removes the entries.
         self.split_ids: dict[int, str] = {}
+        #: The lines that are not valid UTF-8, by their offset. The caller removes the entries.
+        self.invalid_lines: dict[int, bytes] = {}
+        self._ids = ids
         self._bytes_max = bytes_max
         self._held = bytearray()
 
@@ -43,7 +47,9 @@ class LineSplitter:
             offset, text = lines[-1]
             self.splits += bool(text)
             if text or offset in self.split_ids:
-                self.split_ids[self.offset] = self.split_ids.setdefault(offset, new_split_id())
+                self.split_ids[self.offset] = self.split_ids.setdefault(
+                    offset, self._ids.at(offset)
+                )
         return lines
 
     def finish(self) -> list[NumberedLine]:
@@ -60,11 +66,21 @@ class LineSplitter:
         rows = data.split(separator)[:-1] if width == 1 else _split_aligned(data, separator)
         lines, offset = [], self.offset
         for row in rows:
-            lines.append((offset, decode(row, encoding).lstrip(_PADDING).rstrip("\r")))
+            lines.append(
+                (offset, self._decode(row, offset, encoding).lstrip(_PADDING).rstrip("\r"))
+            )
             offset += len(row) + width
         del self._held[: offset - self.offset]
         self.offset = offset
         return lines
+
+    def _decode(self, row: bytes, offset: int, encoding: str) -> str:
+        try:
+            return row.decode(encoding)
+        except UnicodeDecodeError:
+            if encoding == UTF_8:
+                self.invalid_lines[offset] = row
+            return decode(row, encoding)
 
     def _piece_bytes(self, encoding: str) -> int:
         end = self._bytes_max - SPLIT_HEADER_BYTES
@@ -76,7 +92,8 @@ class LineSplitter:
         return end - 2 if splits_pair else end
 
     def _take(self, size: int, encoding: str) -> NumberedLine:
-        line = self.offset, decode(bytes(self._held[:size]), encoding).strip(_PADDING)
+        text = self._decode(bytes(self._held[:size]), self.offset, encoding)
+        line = self.offset, text.strip(_PADDING)
         del self._held[:size]
         self.offset += size
         return line

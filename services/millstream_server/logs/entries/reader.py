@@ -1,7 +1,7 @@
 """Converts the uncompressed bytes of one source to entries, in the order of their first lines."""
 
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from datetime import UTC, tzinfo
 from itertools import islice
 from operator import itemgetter
@@ -13,6 +13,8 @@ from millstream_server.logs.entries.containers import (
     container_line,
     headers_bytes,
 )
+from millstream_server.logs.entries.cut_lines import ContainerLine, CutLineAssembler
+from millstream_server.logs.entries.encodings import decode_keeping_invalid_bytes
 from millstream_server.logs.entries.envelopes import Envelope, envelope_of, may_have_trace
 from millstream_server.logs.entries.joining import (
     Joiner,
@@ -21,8 +23,9 @@ from millstream_server.logs.entries.joining import (
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
+from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.timeline import Timeline
-from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, pieces_of
+from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
 ENTRY_BYTES_MAX = 1024 * 1024 - 8192
@@ -34,6 +37,8 @@ _DELAY_BYTES_MAX = 4 * 1024 * 1024
 _BLANK_LINES_MAX = 5
 # The stack traces of this many senders may be interleaved.
 _TRACES_MAX = 8
+# In ``open_split_ids``, this stands for the source's own lines, as opposed to a container's.
+_NO_STREAM = ""
 
 
 class Entry(NamedTuple):
@@ -59,6 +64,8 @@ class _Draft:
     # The envelopes of the first and the last line, if ``lines`` holds their messages.
     envelope: Envelope | None = None
     last_envelope: Envelope | None = None
+    # The last lines, if they belong to the entry only in case that a frame follows.
+    tentative: tuple["_Draft", ...] = ()
 
     def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
         self.offset = offset
@@ -66,6 +73,14 @@ class _Draft:
         self.size = len(text)
         self.time_ms = time_ms
         self.arrived_ms = now_ms
+
+    def unwrap(self, wrapped: Wrapped) -> None:
+        """Replace the only line by the container's line that it holds."""
+        self.stream = wrapped.stream
+        self.prefix = wrapped.prefix
+        self.headers = wrapped.headers
+        self.lines[0] = wrapped.text
+        self.size = len(wrapped.text)
 
     def open_envelope(self, envelope: Envelope) -> None:
         """Replace the only line by its message, in the stream of its sender."""
@@ -78,7 +93,9 @@ class EntryReader:
 
     ``now_ms`` is the time at which the bytes were written at the latest. It supplies missing years
     and times. To resume inside a source, pass its ``encoding`` and an earlier ``position``.
-    Without ``day_first``, the order of day and month is learned from the lines.
+    The pieces of a long line keep their id if ``split_seed`` is the same as before, and
+    ``open_split_ids`` is the earlier result of that method. Without ``day_first``, the order of
+    day and month is learned from the lines.
     """
 
     def __init__(
@@ -89,39 +106,55 @@ class EntryReader:
         encoding: str | None = None,
         position: int = 0,
         day_first: bool | None = None,
+        split_seed: str | None = None,
+        open_split_ids: Iterable[tuple[str, str]] = (),
     ) -> None:
         #: The number of returned entries that stated their time.
         self.timed_count = 0
         #: The size of the unfinished line at the last ``finish``.
         self.unfinished_bytes = 0
         self._bytes_max = entry_bytes_max
-        self._splitter = LineSplitter(max(entry_bytes_max, ENTRY_BYTES_MAX), encoding, position)
+        self._ids = SplitIds(split_seed)
+        line_bytes_max = max(entry_bytes_max, ENTRY_BYTES_MAX)
+        self._splitter = LineSplitter(line_bytes_max, encoding, position, self._ids)
+        continued = dict(open_split_ids)
+        if _NO_STREAM in continued:
+            self._splitter.split_ids[position] = continued.pop(_NO_STREAM)
+        #: The parts of containers' lines, which may continue in the next file.
+        self.cut_lines = CutLineAssembler(self._ids, continued)
         self._timeline = Timeline(zone, day_first)
         self._splits = 0
         self._drafts: deque[_Draft] = deque()
-        # By stream, the draft that may continue, and the pieces of an unfinished line.
+        # By stream, the draft that may continue.
         self._open: dict[Hashable, _Draft] = {}
-        self._partial: dict[Hashable, _Draft] = {}
         # The senders of envelopes that are writing a stack trace.
         self._traces: list[Hashable] = []
 
     @property
     def position(self) -> int:
         """The offset before which every line has been returned."""
-        held = (*self._drafts, *self._partial.values())
-        return min((draft.offset for draft in held), default=self._splitter.offset)
+        held = [draft.offset for draft in self._drafts] + self.cut_lines.held_offsets
+        return min(held, default=self._splitter.offset)
 
     @property
     def splits(self) -> int:
         """The number of times that an oversized entry was split."""
         return self._splits + self._splitter.splits
 
+    def open_split_ids(self, offset: int) -> tuple[tuple[str, str], ...]:
+        """Return, by stream, the ids of the lines inside which a reader would resume at an offset.
+        That is ``position``, or after ``finish`` the start of the unfinished bytes."""
+        ids = self.cut_lines.ids_across(offset)
+        if offset in self._splitter.split_ids:
+            ids[_NO_STREAM] = self._splitter.split_ids[offset]
+        return tuple(ids.items())
+
     def feed(self, data: bytes, now_ms: int) -> list[Entry]:
         """Return the entries that are complete. The last one is held, because it may continue."""
+        self._forget_returned_lines()
         self._add_lines(self._splitter.feed(data), now_ms)
-        for stream, pieces in list(self._partial.items()):
-            if self._splitter.offset - pieces.offset > _DELAY_BYTES_MAX:
-                self._end_partial(stream)
+        for line in self.cut_lines.release_overdue(self._splitter.offset):
+            self._add_container_line(line)
         return self._take(now_ms)
 
     def flush(self, now_ms: int) -> list[Entry]:
@@ -134,11 +167,18 @@ class EntryReader:
         lines = self._splitter.finish()
         self._add_lines(lines, now_ms)
         starts = [offset for offset, _ in lines[-1:]]
-        starts += [pieces.offset for pieces in self._partial.values()]
+        starts += self.cut_lines.held_offsets
         self.unfinished_bytes = self._splitter.offset - min(starts) if starts else 0
-        for stream in list(self._partial):
-            self._end_partial(stream)
+        for line in self.cut_lines.release_all():
+            self._add_container_line(line)
         return self.flush(now_ms)
+
+    def _forget_returned_lines(self) -> None:
+        position = self.position
+        self.cut_lines.forget_before(position)
+        split_ids = self._splitter.split_ids
+        for offset in [offset for offset in split_ids if offset < position]:
+            del split_ids[offset]
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
         portion = "\n".join(map(itemgetter(1), lines))
@@ -148,11 +188,12 @@ class EntryReader:
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
             if split_ids:
-                draft.split_id = split_ids.pop(offset, "")
+                draft.split_id = split_ids.get(offset, "")
             if wrapped := container_line(text):
                 self._add_wrapped(draft, wrapped)
             elif not (has_traces and self._add_enveloped(draft)):
                 self._add(draft)
+        self._splitter.invalid_lines.clear()
 
     def _add_enveloped(self, line: _Draft) -> bool:
         """Add a line of syslog or the journal if its sender is writing a stack trace."""
@@ -193,22 +234,22 @@ class EntryReader:
                 return
 
     def _add_wrapped(self, draft: _Draft, wrapped: Wrapped) -> None:
-        draft.stream, text, draft.prefix, draft.headers, is_partial = wrapped
-        draft.lines[0], draft.size = text, len(text)
-        if pieces := self._partial.get(draft.stream):
-            pieces.lines.append(text)
-            pieces.split_id = pieces.split_id or draft.split_id
-            if not is_partial:
-                self._end_partial(draft.stream)
-        elif is_partial:
-            self._partial[draft.stream] = draft
-        else:
+        if not (wrapped.is_partial or self.cut_lines.expects(wrapped.stream)):
+            draft.unwrap(wrapped)
             self._add(draft)
+            return
+        invalid = self._splitter.invalid_lines.get(draft.offset)
+        if invalid is not None:
+            exact = container_line(decode_keeping_invalid_bytes(invalid.rstrip(b"\r")))
+            wrapped = wrapped._replace(text=exact.text) if exact else wrapped
+        part = ContainerLine(draft.offset, wrapped, draft.time_ms, draft.arrived_ms, draft.split_id)
+        if line := self.cut_lines.add(part):
+            self._add_container_line(line)
 
-    def _end_partial(self, stream: Hashable) -> None:
-        draft = self._partial.pop(stream)
-        text = "".join(draft.lines)
-        draft.lines, draft.size = [text], len(text)
+    def _add_container_line(self, line: ContainerLine) -> None:
+        draft = _Draft(line.offset, line.wrapped.text, line.time_ms, line.arrived_ms)
+        draft.unwrap(line.wrapped)
+        draft.split_id = line.split_id
         self._add(draft)
 
     def _add(self, line: _Draft) -> None:
@@ -242,6 +283,7 @@ class EntryReader:
         draft.lines.append(draft.blank_lines + text)
         draft.size, draft.blank_lines, draft.last_offset = size, "", line.offset
         draft.last_envelope = line.envelope
+        draft.tentative = (*draft.tentative, line) if joiner.awaits_frame else ()
         return True
 
     def _states_time(self, draft: _Draft) -> bool:
@@ -260,6 +302,9 @@ class EntryReader:
                     break
                 del self._open[draft.stream]
             taken.append(drafts.popleft())
+            if draft.tentative:
+                del draft.lines[-len(draft.tentative) :]
+                taken += draft.tentative
         if not taken:
             return []
         stated = [draft.time_ms for draft in taken]
@@ -273,17 +318,18 @@ class EntryReader:
                 draft.lines = [draft.envelope.extended(draft.lines[1:])]
             value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
             if len(value) > self._bytes_max // 2 or draft.split_id:
-                entries += self._pieces(Entry(value, time_ms, draft.headers), draft.split_id)
+                entries += self._pieces(Entry(value, time_ms, draft.headers), draft)
             else:
                 entries.append(Entry(value, time_ms, draft.headers))
         return entries
 
-    def _pieces(self, entry: Entry, split_id: str) -> list[Entry]:
-        """Split an entry if it is too large. With ``split_id``, it is already a piece of a line."""
+    def _pieces(self, entry: Entry, draft: _Draft) -> list[Entry]:
+        """Split an entry if it is too large. A draft with an id is already a piece of a line."""
         value, time_ms, headers = entry
-        if not split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
+        if not draft.split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
             return [entry]
-        headers = (*headers, (SPLIT_HEADER, (split_id or new_split_id()).encode()))
+        split_id = draft.split_id or self._ids.at(draft.offset)
+        headers = (*headers, (SPLIT_HEADER, split_id.encode()))
         limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
         pieces = [Entry(piece, time_ms, headers) for piece in pieces_of(value, limit)]
         self._splits += len(pieces) - 1

@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from millstream_server.logs.entries import cut_lines
 from millstream_server.logs.entries.reader import EntryReader
 
 NOW = "2026-01-10T00:00:00Z"
@@ -264,3 +265,89 @@ def test_only_the_pieces_of_one_line_share_an_id(chunk_bytes):
         texts[entry.headers] = texts.get(entry.headers, b"") + entry.value
     assert texts.pop(()) == b"beforeafter"
     assert [text == line for text in texts.values()] == [True, True]
+
+
+EVENTS = [
+    "10:20:31.200 [main] INFO  shop.Cart - order 7 was received (web)",
+    "[10:20:31 ERR] card declined",
+    "05 Jan 2026 10:20:31,200 card declined",
+    "[main] ERROR shop.Cart - card declined",
+    "1234 [main] INFO shop.Cart - paid",
+    "fail: Shop.Cart[0]",
+    "[error] card declined",
+    " 9:20:31.200 [main] ERROR shop.Cart - card declined",
+    INFO,
+    "ERROR card declined",
+    '{"level":"error"}',
+]
+UNFINISHED = [
+    f"{WARNING}\njava.lang.NullPointerException: null",
+    f"{ERROR}\n{PYTHON}",
+    "Traceback (most recent call last):",
+    "panic: boom",
+    "/a.js:1",
+    "# Time: 2026-01-05T08:00:00.1Z\nselect 1;",
+    f"{INFO} SELECT a",
+]
+
+
+@pytest.mark.parametrize("entry", UNFINISHED)
+def test_no_entry_absorbs_a_line_that_begins_an_event(entry):
+    for event in EVENTS:
+        lines = f"{entry}\n{event}".split("\n")
+        assert texts("\n".join(lines)) == [entry, event]
+        assert texts("".join(cri(line, "stdout") for line in lines)) == [entry, event]
+
+
+def test_plain_lines_after_an_exception_are_its_message_only_if_a_frame_follows():
+    exception = f"{WARNING}\njava.lang.NullPointerException: null"
+    assert texts(f"{exception}\npaid\nsent\n{INFO}") == [exception, "paid", "sent", INFO]
+    event = "shop.Cart ERROR declined\n\tat shop.Cart.pay(Cart.java:12)"
+    assert texts(f"{exception}\n{event}") == [exception, event]
+
+
+def test_a_slow_query_without_a_time_is_an_entry_of_its_own():
+    query = "# User@Host: shop[shop] @ localhost []\n# Query_time: 2\nselect 1;"
+    entries = [f"# Time: 260105  8:00:00\n{query}", query, query]
+    assert texts("\n".join(entries)) == entries
+
+
+def raw_cri(data, is_partial):
+    return b"2026-01-06T00:00:00Z stdout %b %b\n" % (b"P" if is_partial else b"F", data)
+
+
+def raw_docker(data, is_partial):
+    return b'{"log":"%b%b","stream":"stdout"}\n' % (data, b"" if is_partial else b"\\n")
+
+
+def in_parts(wrap, line, size):
+    starts = range(0, len(line), size)
+    return b"".join(wrap(line[at : at + size], at != starts[-1]) for at in starts)
+
+
+@pytest.mark.parametrize("wrap", [raw_cri, raw_docker])
+def test_a_character_that_the_runtime_has_cut_arrives_whole(wrap):
+    line = "库存 Größe 😀 ok"
+    for size in range(1, 12):
+        assert texts(in_parts(wrap, line.encode(), size), 7) == [line]
+    assert texts(in_parts(wrap, "Größe é".encode("cp1252"), 3)) == ["Größe é"]
+
+
+@pytest.mark.parametrize("wrap", [None, raw_cri, raw_docker])
+def test_the_pieces_of_a_line_keep_their_id_wherever_reading_resumes(wrap, monkeypatch):
+    monkeypatch.setattr(cut_lines, "_HELD_BYTES_MAX", 100_000)
+    line = "green 茶,".encode() * (60_000 if wrap else 250_000)
+    data = in_parts(wrap, line, 16_384) + wrap(b"after", False) if wrap else line + b"\nafter\n"
+    reader, entries, places = EntryReader(split_seed="seed"), [], {}
+    for start in range(0, len(data), 262_144):
+        entries += reader.feed(data[start : start + 262_144], 0)
+        entries += reader.flush(0)
+        places[reader.position] = reader.open_split_ids(reader.position)
+    *pieces, after = entries
+    assert b"".join(piece.value for piece in pieces) == line
+    assert "split_line" not in dict(after.headers)
+    assert len(places) > 2
+    for position, ids in places.items():
+        reader = EntryReader(position=position, split_seed="seed", open_split_ids=ids)
+        pieces += (reader.feed(data[position:], 0) + reader.finish(0))[:-1]
+    assert len({dict(piece.headers)["split_line"] for piece in pieces}) == 1
