@@ -87,6 +87,17 @@ def ship(
             min=1024 * 1024,
         ),
     ] = 1024 * 1024 * 1024,
+    deleted_bytes: Annotated[
+        int | None,
+        typer.Option(
+            "--deleted-bytes",
+            metavar="N",
+            help="How much disk space deleted files may keep in use while their lines wait for "
+            "the cluster. Beyond this, the lines of the oldest are dropped and reported. The "
+            "default is no limit.",
+            min=0,
+        ),
+    ] = None,
 ) -> None:
     """Collect logs from files, stdin or a command.
 
@@ -113,7 +124,9 @@ def ship(
     if files:
         from millstream_server.cli.ship.files.run import ship_files
 
-        ship_files(invocation, options, files, follow=follow, again=again)
+        ship_files(
+            invocation, options, files, follow=follow, again=again, deleted_bytes_max=deleted_bytes
+        )
         return
     from millstream_server.cli.ship.pipes.run import ship_command, ship_stdin
 

@@ -92,7 +92,7 @@ class CutLineAssembler:
         return _release(line)
 
     def release_overdue(self, offset: int) -> list[ContainerLine]:
-        """Return the parts that cannot be held longer, now that the source has reached an offset."""
+        """Return the parts that cannot be held longer, now that the source is at an offset."""
         released = []
         for line in self._open.values():
             if not line.parts:
@@ -119,7 +119,7 @@ class CutLineAssembler:
         self._open.clear()
 
     def ids_across(self, offset: int) -> dict[str, str]:
-        """Return, by stream, the ids of the lines that begin before an offset and go on after it."""
+        """Return, by stream, the ids of the lines that begin before an offset and end after it."""
         return {
             str(line.stream): line.split_id
             for line in (*self._ended, *self._open.values())

@@ -86,6 +86,15 @@ class Content:
         """Return True if the content has the marked bytes."""
         return mark_after(self.before(mark.offset), mark.offset).digest == mark.digest
 
+    def reaches(self, offset: int) -> bool:
+        """Return True if the content has at least this size."""
+        return offset == 0 or bool(self.read(offset - 1, 1))
+
+    def end_mark(self) -> Mark:
+        """Return the mark after the last byte. This reads all of a compressed file."""
+        size = self.size()
+        return mark_after(self.before(size), size)
+
     def is_start_of(self, other: "Content") -> bool:
         """Return True if ``other`` begins with all of this content."""
         offset = 0

@@ -1,14 +1,14 @@
 """What all files of one run share."""
 
 import os
-from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from millstream_server.cli.ship.files.content import FileId
-from millstream_server.cli.ship.files.positions import Mark, Position, mark_after
+from millstream_server.cli.ship.files.head_index import HeadIndex
+from millstream_server.cli.ship.files.positions import LogState, Position
 from millstream_server.cli.ship.files.report import Report
 from millstream_server.cli.ship.options import ShipOptions
 from millstream_server.logs.entries.containers import Headers
@@ -28,26 +28,34 @@ class Sink(Protocol):
 
 
 class KnownContent:
-    """Finds the positions of earlier runs by content, for files that were moved in between."""
+    """Finds by content the stored positions of the logs that this run does not ship."""
 
     def __init__(self) -> None:
-        self._by_head: dict[Mark, list[Position]] = defaultdict(list)
-        self._head_sizes: set[int] = set()
+        self._index: HeadIndex[tuple[str, Position]] = HeadIndex()
+        self._shipped: set[str] = set()
 
-    def add(self, positions: Iterable[Position]) -> None:
-        """Remember positions."""
-        for position in positions:
-            self._by_head[position.head].append(position)
-            self._head_sizes.add(position.head.offset)
+    def add(self, states: Mapping[str, LogState]) -> None:
+        """Remember the positions of some logs, given by their live paths."""
+        for live_path, state in states.items():
+            for position in state.positions:
+                self._index.add([position.head], (live_path, position))
 
-    def moved(self, head: bytes) -> Iterator[Position]:
-        """Yield the positions of files that began like ``head`` and have left their path."""
-        for size in self._head_sizes:
-            for position in self._by_head.get(mark_after(head[:size], size), ()):
-                with suppress(OSError):
-                    if os.stat(position.path).st_ino == position.version.inode:
-                        continue
-                yield position
+    def discard(self, live_path: str) -> None:
+        """Forget a log's stored positions, because this run advances them."""
+        self._shipped.add(live_path)
+
+    def moved(self, head: bytes, status: os.stat_result) -> Iterator[Position]:
+        """Yield the positions of files that began like ``head``, and that have left their path or
+        are another name of the file with ``status``."""
+        for live_path, position in self._index.like(head):
+            if live_path in self._shipped:
+                continue
+            with suppress(OSError):
+                current = os.stat(position.path)
+                is_in_place = current.st_ino == position.version.inode
+                if is_in_place and not os.path.samestat(current, status):
+                    continue
+            yield position
 
 
 @dataclass
@@ -68,3 +76,7 @@ class Context:
     known: KnownContent = field(default_factory=KnownContent)
     # The live paths of the logs whose state must be stored.
     changed: set[str] = field(default_factory=set)
+    # True if a position's ``split_seed`` must be stored before its lines are sent.
+    has_new_seeds: bool = False
+    # The disk space that deleted files with unsent lines may keep in use. None is no limit.
+    deleted_bytes_max: int | None = None

@@ -27,6 +27,14 @@ def stated_times(data: bytes, written_ms: int, zone: tzinfo = UTC) -> list[int]:
     return [entry.timestamp_ms for entry in entries] if reader.timed_count else []
 
 
+def has_times_before(content: Content, offset: int) -> bool:
+    """Return True if the first lines, or those before an offset, state a time."""
+    written_ms = content.status().st_mtime_ns // 1_000_000
+    if stated_times(content.read(0, MARK_BYTES), written_ms):
+        return True
+    return offset > MARK_BYTES and bool(stated_times(content.before(offset), written_ms))
+
+
 def end_of_old_copy_ms(content: Content, zone: tzinfo, now_s: float) -> int | None:
     """Return the time of the last line, if the modification time would put the first lines into a
     later year than the last ones. This happens when last year's syslog file is copied."""

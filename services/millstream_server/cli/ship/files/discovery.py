@@ -1,16 +1,27 @@
-"""Finds the files that match the patterns, and the rotated files next to them."""
+"""Finds the files that match the patterns, and the rotated files near them."""
 
 import glob
 import os
 import stat
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from typing import NamedTuple
 
-from millstream_server.cli.ship.files.names import live_name, rotation_number
+from millstream_server.cli.ship.files.names import (
+    has_stem_of,
+    is_archive_folder,
+    is_rotated,
+    live_name,
+    live_path_of,
+    rotation_number,
+)
 from millstream_server.cli.ship.files.report import Report
+
+# A rotated file is sought in this many levels of subfolders, and in this many folders for each log.
+_DEPTH_MAX = 3
+_FOLDERS_MAX = 1000
 
 
 class Match(NamedTuple):
@@ -41,6 +52,8 @@ class Listing:
         self._folders: dict[str, dict[str, list[str]]] = {}
         self._statuses: dict[str, os.stat_result | None] = {}
         self._inodes: dict[str, dict[int, File]] = {}
+        self._subfolders: dict[str, list[str]] = {}
+        self._nearby: dict[str, list[str]] = {}
         real_folder = cache(os.path.realpath)
         for pattern in patterns:
             for name in self._expand(pattern):
@@ -54,37 +67,92 @@ class Listing:
                     live_path = os.path.join(folder, live_name(base))
                     self.matches[live_path].setdefault(path, Match(pattern, name))
 
+    def file_at(self, path: str) -> File | None:
+        """Return the regular file that has a path."""
+        status = self._status(path)
+        if status is None:
+            return None
+        return File(path, status, self.matches.get(live_path_of(path), {}).get(path))
+
     def files_of(self, live_path: str) -> list[File]:
-        """Return a live file and its rotated files, oldest first."""
+        """Return a live file and the rotated files in its folder."""
         folder, name = os.path.split(live_path)
-        matches = self.matches.get(live_path, {})
-        files = [
-            File(path, status, matches.get(path))
-            for path in {*matches, *self._list(folder).get(name, ())}
-            if (status := self._status(path))
-        ]
-        return sorted(files, key=lambda file: age_order(file.path, live_path))
+        paths = {*self.matches.get(live_path, {}), *self._list(folder).get(name, ())}
+        return [file for path in paths if (file := self.file_at(path))]
 
-    def find(self, folder: str, inode: int) -> File | None:
-        """Return the folder's file with this inode, whatever its name is."""
+    def find(self, live_path: str, inode: int) -> File | None:
+        """Return the file with an inode. In the log's folder, it may have any name."""
+        folder = os.path.dirname(live_path)
         if folder not in self._inodes:
-            self._inodes[folder] = {
-                status.st_ino: File(path, status, None)
-                for paths in self._list(folder).values()
-                for path in paths
-                if (status := self._status(path))
-            }
-        return self._inodes[folder].get(inode)
-
-    def find_below(self, live_path: str, inode: int) -> File | None:
-        """Return a file that was rotated into a subfolder, as by logrotate's ``olddir``."""
-        folder, name = os.path.split(live_path)
-        for subfolder in glob.iglob(os.path.join(glob.escape(folder), "*", "")):
-            for path in self._list(os.path.realpath(subfolder)).get(name, ()):
-                is_rotated = os.path.basename(path) != name
-                if is_rotated and (status := self._status(path)) and status.st_ino == inode:
-                    return File(path, status, None)
+            self._inodes[folder] = {file.status.st_ino: file for file in self._files_in(folder)}
+        if inode in self._inodes[folder]:
+            return self._inodes[folder][inode]
+        if inode in self._matches_by_inode:
+            return self._matches_by_inode[inode]
+        for file in self._namesakes(live_path):
+            if file.status.st_ino == inode:
+                return file
         return None
+
+    def near(self, live_paths: Sequence[str]) -> Iterator[File]:
+        """Yield the files that a rotation of these logs may have written, some of them twice."""
+        for folder in dict.fromkeys(map(os.path.dirname, live_paths)):
+            yield from self._files_in(folder)
+        for live_path in live_paths:
+            yield from self._namesakes(live_path)
+        yield from self._matches_by_inode.values()
+
+    def archive_places(self, live_path: str) -> list[str]:
+        """Return the paths that a live file would have in subfolders such as ``old``."""
+        folder, name = os.path.split(live_path)
+        folders = [folder]
+        places = []
+        for _ in range(_DEPTH_MAX):
+            folders = [
+                subfolder
+                for parent in folders
+                for subfolder in self._subfolders_of(parent)
+                if is_archive_folder(os.path.basename(subfolder))
+            ][-_FOLDERS_MAX:]
+            places += [os.path.join(each, name) for each in folders if name in self._list(each)]
+        return [live_path_of(os.path.realpath(place)) for place in places]
+
+    @cached_property
+    def _matches_by_inode(self) -> dict[int, File]:
+        files = (self.file_at(path) for paths in self.matches.values() for path in paths)
+        return {file.status.st_ino: file for file in files if file}
+
+    def _files_in(self, folder: str) -> Iterator[File]:
+        for paths in self._list(folder).values():
+            yield from filter(None, map(self.file_at, paths))
+
+    def _namesakes(self, live_path: str) -> Iterator[File]:
+        """Yield the rotated files with a log's stem in other folders, such as an ``olddir``."""
+        for folder in self._folders_near(os.path.dirname(live_path)):
+            for name, paths in self._list(folder).items():
+                if has_stem_of(name, live_path):
+                    yield from filter(None, map(self.file_at, filter(is_rotated, paths)))
+
+    def _folders_near(self, folder: str) -> list[str]:
+        """Return a folder's subfolders, and then the folders next to it."""
+        if folder not in self._nearby:
+            level = [folder]
+            found: list[str] = []
+            for _ in range(_DEPTH_MAX):
+                level = [each for parent in level for each in self._subfolders_of(parent)]
+                level = level[-_FOLDERS_MAX:]
+                found += level
+            found += self._subfolders_of(os.path.dirname(folder))
+            real = map(os.path.realpath, found[:_FOLDERS_MAX])
+            self._nearby[folder] = [each for each in real if each != folder]
+        return self._nearby[folder]
+
+    def _subfolders_of(self, folder: str) -> list[str]:
+        if folder not in self._subfolders:
+            self._subfolders[folder] = []
+            with suppress(OSError), os.scandir(folder) as entries:
+                self._subfolders[folder] = sorted(each.path for each in entries if each.is_dir())
+        return self._subfolders[folder]
 
     def _expand(self, pattern: str) -> Iterator[str]:
         if os.path.isdir(pattern):

@@ -1,14 +1,19 @@
 """Interprets the paths of log files: their rotation, and the service that they belong to."""
 
+import os
 import re
 from functools import lru_cache
 from pathlib import PurePath
 
 _COMPRESSION = re.compile(r"(?<=.)\.(?:gz|zstd?|bz2|xz)$")
-_DATE = r"[-._](?:19|20)\d\d[-._]?[01]\d[-._]?[0-3]\d(?:[-._T:\d]*\d)?"
+_DATE = r"(?:__|[-._])(?:19|20)\d\d[-._]?[01]\d[-._]?[0-3]\d(?:[-._T:\d]*\d)?"
 _ROTATION = re.compile(
     rf"(?<=.)(?:{_DATE}|\.\d+|\.old|\.bak|(?<=\.log)[-_]\d+)$"
     rf"|(?<=.)(?:{_DATE}|(?<!\d)\.\d{{1,3}})(?=\.[a-z]+$)"
+)
+_ARCHIVE_FOLDER = re.compile(
+    r"[._]?(?:old|archived?|archives|rotated|backups?|history)(?:[-_]?logs?)?|(?:19|20)\d\d[-_\d]*|\d\d",
+    re.IGNORECASE,
 )
 _EXTENSION = re.compile(r"(?<=.)(?:[._]log|\.(?:txt|out|err|jsonl?|ndjson|csv))+$")
 # These words describe a log, not the program that writes it.
@@ -35,6 +40,30 @@ def live_name(name: str) -> str:
     while (shorter := _ROTATION.sub("", name, count=1)) != name:
         name = shorter
     return name
+
+
+@lru_cache(maxsize=65_536)
+def live_path_of(path: str) -> str:
+    """Return the path that a file had before rotation, if it has stayed in its folder."""
+    folder, name = os.path.split(path)
+    return os.path.join(folder, live_name(name))
+
+
+def is_rotated(path: str) -> bool:
+    """Return True if a file has the name of a rotated or compressed one."""
+    return live_path_of(path) != path
+
+
+def has_stem_of(path: str, live_path: str) -> bool:
+    """Return True for a name such as ``app-saved.txt`` or ``app.log.tmp``, given ``app.log``."""
+    stem = os.path.splitext(os.path.basename(live_path))[0]
+    name = os.path.basename(path)
+    return name.startswith(stem) and not name[len(stem) : len(stem) + 1].isalnum()
+
+
+def is_archive_folder(name: str) -> bool:
+    """Return True if a subfolder's name suggests rotated files, as ``old`` and ``2026-01`` do."""
+    return _ARCHIVE_FOLDER.fullmatch(name) is not None
 
 
 def rotation_number(path: str) -> int:

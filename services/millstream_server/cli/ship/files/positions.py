@@ -15,6 +15,8 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
     digest: str
     # The size of the line that ends here, if it was sent without a line ending.
     unfinished_bytes: int = 0
+    # The stream and the id of each long line inside which reading resumes.
+    split_ids: tuple[tuple[str, str], ...] = ()
 
 
 class Version(msgspec.Struct, frozen=True):
@@ -44,6 +46,8 @@ class Position(msgspec.Struct):
     is_complete: bool = False
     # When the content was given up and any gap was reported, in seconds since 1970.
     missing_since_s: float | None = None
+    # The ids of long lines are derived from this, so that a line keeps its id if it is sent again.
+    split_seed: str = ""
 
 
 class LogState(msgspec.Struct):
@@ -54,8 +58,10 @@ class LogState(msgspec.Struct):
     # Rotated files up to this modification time predate the first run, and are not sent unasked.
     history_ns: int = 0
     positions: list[Position] = []
+    # In other folders, the same applies to the files before this time. Version 0.4.0 lacks it.
+    watched_since_ns: int | None = None
 
 
-def mark_after(data: bytes, offset: int, unfinished_bytes: int = 0) -> Mark:
+def mark_after(data: bytes, offset: int) -> Mark:
     """Return the mark at ``offset``, which is where ``data`` ends."""
-    return Mark(offset, blake2b(data[-MARK_BYTES:], digest_size=12).hexdigest(), unfinished_bytes)
+    return Mark(offset, blake2b(data[-MARK_BYTES:], digest_size=12).hexdigest())

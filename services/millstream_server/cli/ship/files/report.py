@@ -34,7 +34,11 @@ class Report:
             if len(self._printed) >= _REMEMBERED_MAX:
                 self._printed.clear()
             self._printed.add(text)
-            self._output.warn(f"millstream: {text}")
+            self.warn_again(text)
+
+    def warn_again(self, text: str) -> None:
+        """Report a problem, even if the same happened before."""
+        self._output.warn(f"millstream: {text}")
 
     def fail(self, text: str) -> None:
         """Report that lines are not sent."""

@@ -1,20 +1,24 @@
 """Keeps track of which file holds which content, as one log is rotated.
 
-A position stays with its inode while that holds the marked bytes. Otherwise it moves to a file
-that has them, which covers copytruncate and compression. In doubt, a file is sent again.
+A position stays with its inode while that holds the marked bytes. Otherwise its content is sought,
+and ``FileRecognizer`` moves the position to a file that has these bytes. If it finds none within a
+few seconds, the gap is reported.
 """
 
 import os
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager
 
 from millstream_server.cli.ship.files.content import Content, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
-from millstream_server.cli.ship.files.dating import stated_times
+from millstream_server.cli.ship.files.continuation import SUBSTANTIAL_BYTES
+from millstream_server.cli.ship.files.dating import has_times_before
 from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
 from millstream_server.cli.ship.files.names import (
+    is_rotated,
     live_name,
+    live_path_of,
     rotation_number,
     service_of_path,
     without_compression,
@@ -28,10 +32,9 @@ from millstream_server.cli.ship.files.positions import (
     mark_after,
 )
 from millstream_server.cli.ship.files.source import ABANDONED_S, ContentChanged, Source
-from millstream_server.logs.entries.encodings import is_binary
 
-# The steps of one rotation are at most this far apart.
-_ROTATION_S = 3.0
+#: The steps of one rotation are at most this far apart.
+ROTATION_S = 3.0
 # An append changes the modification time before the size, by up to this long.
 _APPEND_S = 0.2
 # The position of missing content is kept, in case that its file system returns.
@@ -45,8 +48,10 @@ class RotatedLog:
     def __init__(self, context: Context, live_path: str, state: LogState) -> None:
         #: True if a file changed during its use, so that reading must wait for a new listing.
         self.is_stale = False
+        self.live_path = live_path
+        #: The versions of the files that need no position, by their path.
+        self.ignored: dict[str, Version] = {}
         self._context = context
-        self._live_path = live_path
         self._state = state
         self._sources = [Source(context, live_path, position) for position in state.positions]
         # The sources that this run sends.
@@ -56,7 +61,15 @@ class RotatedLog:
         self._located_s = 0.0
         self._unreadable: set[Source] = set()
         self._files: list[File] = []
-        self._ignored: dict[str, Version] = {}
+        self._listed: tuple[Listing, list[str]] | None = None
+        self._archive_places: list[str] = []
+        # Changes with every rotation, and only then are the subfolders listed again.
+        self._layout: object = None
+        # Deleted or moved files that are open, and that no listing will show again.
+        self._out_of_sight: set[Source] = set()
+        # If this content has vanished, files after it may have come and gone since the last run.
+        self._newest_stored = self._sources[-1] if self._sources else None
+        self._has_added_rotated = False
 
     @property
     def state(self) -> LogState | None:
@@ -69,47 +82,50 @@ class RotatedLog:
         """True if lines remain to be sent."""
         return any(source.has_unread or source.holds_lines for source in self._readable())
 
+    @property
+    def sources(self) -> Collection[Source]:
+        """The contents that have a position, oldest first."""
+        return self._sources
+
+    @property
+    def sought(self) -> Collection[Source]:
+        """The contents that have just left their files."""
+        return self._sought.keys()
+
+    @property
+    def is_watched(self) -> bool:
+        """True if the log has had a live file that a pattern selected."""
+        return self._state.pattern is not None
+
+    @property
+    def is_settled(self) -> bool:
+        """False if a rotation may have begun after the listing, which would then lack the rotated
+        file, or if a file looks rewritten and may have to pass its position to a copy."""
+        return not (self.is_stale or any(source.doubted_s for source in self._readable()))
+
     def locate(self, listing: Listing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
         self.is_stale = False
         self._located_s = now_s
         self._unreadable.clear()
-        had_files, self._files = bool(self._files), listing.files_of(self._live_path)
-        if had_files != bool(self._files):
-            self._context.changed.add(self._live_path)
+        by_inode = {file.status.st_ino: file for file in self.list_files(listing)}
         self._watch_live_file()
-        by_inode = {file.status.st_ino: file for file in self._files}
         for source in self._sources:
             if source.position.missing_since_s is None and source not in self._sought:
-                inode = source.position.version.inode
-                file = by_inode.get(inode) or listing.find(os.path.dirname(self._live_path), inode)
-                file = file or listing.find_below(self._live_path, inode)
+                file = by_inode.get(source.position.version.inode) or self._find(source, listing)
                 with self._using(source):
                     self._locate(source, file, now_s)
 
-    def adopt(self, now_s: float) -> None:
-        """Give the remaining files a position: that of a missing content, or a new one."""
-        # A rotation may have begun after the listing, which would then lack the rotated file.
-        if self.is_stale:
-            return
-        # A file that looks rewritten may have to pass its position to a copy.
-        if any(source.doubted_s for source in self._readable()):
-            return
-        ignored, self._ignored = self._ignored, {}
-        for file in self._files:
-            if not file.status.st_size or id_of(file.status) in self._context.claimed:
-                continue
-            version = version_of(file.status)
-            try:
-                if ignored.get(file.path) == version or self._examine(file, now_s):
-                    self._ignored[file.path] = version
-            except (FileNotFoundError, ContentChanged):
-                self.is_stale = True
-                return
-            except OSError as error:
-                if self._match_of(file):
-                    self._context.report.fail(f"cannot read {file.path}: {error.strerror}")
-        self._handle_missing(now_s)
+    def list_files(self, listing: Listing) -> list[File]:
+        """Return the live file and its rotated files, also those in other folders, oldest first."""
+        places = self._places(listing)
+        if self._listed != (listing, places):
+            self._listed = listing, places
+            files = [file for path in (self.live_path, *places) for file in listing.files_of(path)]
+            if bool(files) != bool(self._files):
+                self._context.changed.add(self.live_path)
+            self._files = sorted(files, key=lambda file: age_order(file.path, self.live_path))
+        return self._files
 
     def read(self, now_s: float) -> bool:
         """Send a portion of the oldest file with unread lines. Returns False if there is none."""
@@ -119,13 +135,40 @@ class RotatedLog:
                 if source.holds_lines:
                     source.release_quiet(self._located_s)
                 continue
-            if source.is_new:
+            if source.is_new and index:
                 for older in sources[:index]:
                     older.flush()
+                source.continue_after(sources[index - 1])
+            has_successor = index + 1 < len(sources) and sources[index + 1].is_new
             with self._using(source):
-                source.read(now_s)
+                source.read(now_s, has_successor=has_successor)
             return True
         return False
+
+    @contextmanager
+    def opened(self, source: Source) -> Iterator[Content]:
+        """Lend a source's file. Raises OSError and ContentChanged."""
+        try:
+            yield source.open()
+        finally:
+            source.rest()
+
+    def verify(self, source: Source) -> None:
+        """Make the log stale if a file no longer holds what was read from it."""
+        if source.file_id is not None:
+            with self._using(source):
+                source.verify()
+
+    def verify_live_file(self) -> None:
+        """Make the log stale if the live file was truncated since the listing."""
+        for source in self._readable():
+            if source.position.path == self.live_path:
+                self.verify(source)
+
+    def release(self, source: Source) -> None:
+        """Close a deleted file. Its unread lines are lost, unless a copy is found."""
+        source.was_released = True
+        self._lose(source)
 
     def flush(self) -> None:
         """Send the held entries and report the gaps, because the run is ending."""
@@ -161,19 +204,62 @@ class RotatedLog:
         source.detach()
         self._sought[source] = None
         self.is_stale = True
-        self._ignored.clear()
+        self._out_of_sight.discard(source)
+        self.ignored.clear()
 
     # ---- known content
 
+    def _places(self, listing: Listing) -> list[str]:
+        """Return the other live paths whose rotated files are this log's, such as ``old/app.log``.
+
+        These are the places to which a known content was rotated, and the usual subfolders.
+        """
+        paths = [source.position.path for source in self._sources]
+        live = listing.file_at(self.live_path)
+        if self.is_watched or (live and live.match):
+            is_read = self.live_path in paths and not self._sought
+            layout = (
+                paths,
+                len(self._sought),
+                None if is_read else live and version_of(live.status),
+            )
+            if layout != self._layout:
+                self._layout = layout
+                self._archive_places = listing.archive_places(self.live_path)
+        places = {*map(live_path_of, filter(is_rotated, paths)), *self._archive_places}
+        return sorted(place for place in places - {self.live_path} if not listing.file_at(place))
+
     def _watch_live_file(self) -> None:
-        if not self._files or (live := self._files[-1]).path != self._live_path or not live.match:
+        state = self._state
+        live = self._files[-1] if self._files and self._files[-1].path == self.live_path else None
+        # A link such as `current` may point to a dated file.
+        live = live or next(filter(_is_named_by_link, self._files), None)
+        if state.watched_since_ns is None and (live or state.positions):
+            times = [position.version.modified_ns for position in state.positions]
+            state.watched_since_ns = max(times or [live.status.st_mtime_ns if live else 0])
+            self._context.changed.add(self.live_path)
+        if live is None or live.match is None:
             return
-        if self._state.pattern is None:
-            times = (file.status.st_mtime_ns for file in self._files[:-1])
-            self._state.history_ns = max(times, default=0)
-        if self._state.pattern != live.match.pattern:
-            self._state.pattern = live.match.pattern
-            self._context.changed.add(self._live_path)
+        if state.pattern is None:
+            times = [file.status.st_mtime_ns for file in self._files if file is not live]
+            state.history_ns = max(times, default=0)
+        if state.pattern != live.match.pattern:
+            state.pattern = live.match.pattern
+            self._context.changed.add(self.live_path)
+
+    def _find(self, source: Source, listing: Listing) -> File | None:
+        """Return the file with a source's inode that is not among the log's files."""
+        inode = source.position.version.inode
+        file = listing.file_at(source.position.path)
+        if file is not None and file.status.st_ino == inode:
+            return file
+        if source in self._out_of_sight:
+            return None
+        file = listing.find(self.live_path, inode)
+        # A listing can miss a file that is being renamed, so the search ends only after a while.
+        if file is None and source.content and self._located_s - source.active_s > ABANDONED_S:
+            self._out_of_sight.add(source)
+        return file
 
     def _locate(self, source: Source, file: File | None, now_s: float) -> None:
         position = source.position
@@ -186,9 +272,10 @@ class RotatedLog:
         has_changed = version_of(status) != position.version
         if source.file_id is None:
             # A new file may have been given the inode of a deleted one.
-            may_be_rotated = position.path in (path, self._live_path) or rotation_number(path)
-            is_related = position.is_distinctive or not has_changed
-            has_name = live_name(os.path.basename(path)) == os.path.basename(self._live_path)
+            may_be_rotated = position.path in (path, self.live_path) or rotation_number(path)
+            is_substantial = source.marks[-1].offset >= SUBSTANTIAL_BYTES
+            is_related = position.is_distinctive or is_substantial or not has_changed
+            has_name = live_name(os.path.basename(path)) == os.path.basename(self.live_path)
             is_related = is_related or bool(may_be_rotated and has_name)
             if id_of(status) in self._context.claimed or not is_related:
                 raise ContentChanged
@@ -206,6 +293,8 @@ class RotatedLog:
         source.observe(path, status)
         self._select(source, file.match if file else None)
         source.active_s = min(source.active_s, now_s)  # The clock may have been set back.
+        if status.st_nlink == 0 and source.has_unread and source.deleted_wait_s is None:
+            source.deleted_wait_s = now_s
         is_quiet = not source.has_unread and now_s - source.active_s >= ABANDONED_S
         if status.st_nlink == 0 and is_quiet:
             source.finish()
@@ -243,126 +332,83 @@ class RotatedLog:
 
     # ---- unknown files
 
-    def _match_of(self, file: File) -> Match | None:
+    def match_of(self, file: File) -> Match | None:
         """Return how a file is selected. A file that was live after the first run counts too."""
-        pattern = self._state.pattern
-        if file.match or pattern is None or pattern not in self._context.patterns:
+        state = self._state
+        if file.match or state.pattern is None or state.pattern not in self._context.patterns:
             return file.match
-        is_recent = file.status.st_mtime_ns > self._state.history_ns
-        return Match(pattern, self._live_path) if is_recent else None
+        modified_ns = file.status.st_mtime_ns
+        is_elsewhere = live_path_of(file.path) != self.live_path
+        if is_elsewhere and modified_ns < (state.watched_since_ns or 0):
+            return None
+        return Match(state.pattern, self.live_path) if modified_ns > state.history_ns else None
 
-    def _examine(self, file: File, now_s: float) -> bool:
-        """Give a file a position if it needs one. Returns True to ignore it until it changes."""
-        context, match = self._context, self._match_of(file)
-        missing = [source for source in self._sources if source.file_id is None]
-        if not (match or missing):
-            return True
-        with closing(Content(file.path)) as content:
-            if id_of(content.status()) != id_of(file.status):
-                raise ContentChanged
-            is_recent = context.follow and abs(now_s - file.status.st_mtime) < _ROTATION_S
-            if is_recent and _is_being_compressed(file.path, content):
-                return False
-            if self._is_copy_of_deleted(content):
-                return True  # It gets the position when the deleted file is closed.
-            for source in sorted(missing, key=lambda source: -source.marks[-1].offset):
-                if marks := self._marks_in(source, file, content):
-                    self._attach(source, file, marks)
-                    return False
-            if match is None:
-                return True
-            head = content.read(0, MARK_BYTES)
-            if not (head or content.corruption):
-                return True
-            if is_binary(head):
-                report = context.report.fail if match.pattern == match.name else context.report.warn
-                report(f"skipped {file.path}, because it is binary, not text")
-                return True
-            if original := self._original_of(file, content):
-                if is_recent:
-                    return False
-                if original != self._live_path or stated_times(head, int(now_s * 1000)):
-                    context.report.note(f"skipped {file.path}, because it is a copy of {original}")
-                    return True
-            self._add(file, match, content, head)
-        return False
-
-    def _marks_in(self, source: Source, file: File, content: Content) -> list[Mark]:
-        """Return the marks of a missing content up to the last one that the file has."""
-        position, marks = source.position, source.marks
-        was_rotated = (
-            file.path != self._live_path
-            and source in self._sought
-            and without_compression(position.path) == position.path
-            and (position.path == self._live_path or content.is_compressed)
-        )
-        is_unchanged = file.status.st_mtime_ns == position.version.modified_ns
-        if not (was_rotated or is_unchanged or position.is_distinctive):
-            return []
-        if not content.has(position.head):
-            return []
-        found = [mark for mark in marks if content.has(mark)]
-        if found and found[-1] == marks[-1]:
-            return marks
-        # With copytruncate, the lines that were read just before the truncation are in no copy.
-        is_shorter = not content.read(marks[-1].offset - 1, 1)
-        return found if was_rotated and is_shorter and not self._any_file_has(marks[-1]) else []
-
-    def _any_file_has(self, mark: Mark) -> bool:
-        for file in self._files:
-            if id_of(file.status) not in self._context.claimed and self._match_of(file):
-                with suppress(OSError), closing(Content(file.path)) as content:
-                    if content.has(mark):
-                        return True
-        return False
-
-    def _is_copy_of_deleted(self, content: Content) -> bool:
-        return content.is_compressed and any(
-            source.content
-            and not source.content.status().st_nlink
-            and content.is_start_of(source.content)
-            for source in self._readable()
-        )
-
-    def _original_of(self, file: File, content: Content) -> str | None:
-        """Return the path of a file that is sent, and of which this one is a copy or its start."""
-        paths = {without_compression(file.path), self._live_path} - {file.path}
-        for other in self._files:
-            is_sent = id_of(other.status) in self._context.claimed or other.match
-            if other.path in paths and is_sent:
-                with suppress(PermissionError), closing(Content(other.path)) as original:
-                    if content.read(0, 1) and content.is_start_of(original):
-                        return other.path
-        for source in self._readable():
-            if source.position.path == self._live_path:
-                with self._using(source):
-                    source.verify()  # It may have been truncated since the listing.
-        if self.is_stale:
-            raise ContentChanged
-        return None
-
-    def _add(self, file: File, match: Match, content: Content, head: bytes) -> None:
+    def add(self, file: File, match: Match, content: Content) -> Source:
+        """Give a file a new position. Raises OSError."""
         context, version = self._context, version_of(file.status)
+        head = content.read(0, MARK_BYTES)
         service = container_name(file.path, context.report) or service_of_path(match.name)
         position = Position(*match, service, file.path, version, mark_after(head, len(head)))
-        for moved in context.known.moved(head):
+        position.is_distinctive = has_times_before(content, 0)
+        for moved in context.known.moved(head, file.status):
             is_same = moved.is_distinctive or moved.version == version
             if is_same and moved.marks and content.has(moved.marks[-1]):
                 position.marks, position.is_distinctive = moved.marks, moved.is_distinctive
-        source = Source(context, self._live_path, position)
+                position.split_seed = moved.split_seed
+        source = Source(context, self.live_path, position)
         # A newly found rotated file is older than a live file that is still unread.
         index = len(self._sources)
-        order = age_order(file.path, self._live_path)
+        order = age_order(file.path, self.live_path)
         while index and (last := self._sources[index - 1]).is_new:
-            if age_order(last.position.path, self._live_path) <= order:
+            if age_order(last.position.path, self.live_path) <= order:
                 break
             index -= 1
         self._sources.insert(index, source)
+        self._has_added_rotated |= is_rotated(file.path)
         self._attach(source, file._replace(match=match), source.marks)
+        return source
+
+    def resume(self, source: Source, file: File, marks: list[Mark]) -> None:
+        """Move a position to a file that has the last of ``marks``."""
+        position = source.position
+        try:
+            with closing(Content(file.path)) as copy:
+                marks = source.marks_in_copy(copy, marks)
+                head = copy.read(0, MARK_BYTES)
+                lost_from = self._end_of_short_copy(source, copy)
+        except OSError:
+            self.is_stale = True
+            return
+        if lost_from is not None:
+            self._context.report.gap(
+                f"{position.path} grew between its copy to {file.path} and its truncation; the "
+                f"lines after byte {lost_from} are lost",
+                is_certain=True,
+            )
+        source.detach()
+        position.head = mark_after(head, len(head))
+        self._attach(source, file, marks)
+
+    def resume_shortened(self, source: Source, file: File, mark: Mark) -> None:
+        """Move a position to the same line of a file that has lost its first lines."""
+        source.detach()
+        source.renew_seed()
+        source.attach(file.path, file.status, [mark])
+        self.resume(source, file, [mark])
+
+    def _end_of_short_copy(self, source: Source, copy: Content) -> int | None:
+        """Return the offset from which lines were seen that were neither read nor copied."""
+        position = source.position
+        if not source.has_unread or is_rotated(position.path) or copy.is_preallocated():
+            return None
+        if position.version.inode == copy.status().st_ino or copy.reaches(position.version.size):
+            return None
+        end = max(copy.size(), source.marks[-1].offset)
+        return end if end < position.version.size and has_times_before(copy, copy.size()) else None
 
     def _attach(self, source: Source, file: File, marks: list[Mark]) -> None:
         self._sought.pop(source, None)
-        self._context.changed.add(self._live_path)
+        self._context.changed.add(self.live_path)
         source.attach(file.path, file.status, marks)
         with self._using(source):
             self._select(source, file.match)
@@ -370,39 +416,52 @@ class RotatedLog:
 
     # ---- missing content
 
-    def _handle_missing(self, now_s: float) -> None:
+    def handle_missing(self, now_s: float) -> None:
+        """Give up the contents for which no file was found in time, and later forget them."""
         missing = [source for source in self._sources if source.file_id is None]
         for newer_count, source in enumerate(reversed(missing)):
             source.finish()
             if source in self._sought:
                 since_s = self._sought[source] = self._sought[source] or now_s
-                if abs(now_s - since_s) >= _ROTATION_S:
+                if abs(now_s - since_s) >= ROTATION_S:
                     self._give_up(source)
                 continue
             missing_s = now_s - (source.position.missing_since_s or now_s)
             if missing_s > _MISSING_S_MAX or newer_count >= _MISSING_COUNT_MAX:
                 self._sources.remove(source)
                 self._selected.discard(source)
-                self._context.changed.add(self._live_path)
+                self._context.changed.add(self.live_path)
+        if self._newest_stored not in self._sought:
+            self._newest_stored = None
 
     def _give_up(self, source: Source) -> None:
         """Stop seeking a copy, and report the lines that may be lost."""
         del self._sought[source]
         source.position.missing_since_s = self._located_s
-        self._context.changed.add(self._live_path)
+        self._context.changed.add(self.live_path)
         position, offset = source.position, source.marks[-1].offset
         is_compressed = without_compression(position.path) != position.path
         is_certain = source.has_unread and (is_compressed or position.version.size > offset)
-        if is_certain or (position.path == self._live_path and not source.is_exhausted):
+        if source.was_released:
+            self._context.report.gap(
+                f"closed the deleted file {position.path} to stay within --deleted-bytes; the "
+                f"lines after byte {offset} are lost",
+                is_certain=True,
+            )
+        elif is_certain or (position.path == self.live_path and not source.is_exhausted):
             event = "truncated or replaced" if os.path.exists(position.path) else "removed"
             self._context.report.gap(
                 f"{position.path} was {event}, and no rotated copy was found; "
                 f"{'the' if is_certain else 'any'} lines after byte {offset} are lost",
                 is_certain=is_certain,
             )
+        elif source is self._newest_stored and self.is_watched and self._has_added_rotated:
+            self._context.report.gap(
+                f"{self.live_path} was rotated since the last run, and {position.path} was "
+                "removed; any later files that were also removed are lost",
+                is_certain=False,
+            )
 
 
-def _is_being_compressed(path: str, content: Content) -> bool:
-    original = without_compression(path)
-    has_original = original != path and os.path.exists(original)
-    return has_original or (content.is_compressed and content.is_corrupt())
+def _is_named_by_link(file: File) -> bool:
+    return file.match is not None and os.path.islink(file.match.name)

@@ -40,7 +40,13 @@ _RESUME = "the next run continues after the last acknowledged line"
 
 
 def ship_files(
-    invocation: Invocation, options: ShipOptions, files: Sequence[str], *, follow: bool, again: bool
+    invocation: Invocation,
+    options: ShipOptions,
+    files: Sequence[str],
+    *,
+    follow: bool,
+    again: bool,
+    deleted_bytes_max: int | None,
 ) -> None:
     """Send the files that the patterns match. Raises CommandError, MillstreamError or Finished."""
     patterns = dict.fromkeys(os.path.abspath(os.path.expanduser(name)) for name in files)
@@ -54,7 +60,16 @@ def ship_files(
             options.state_folder, sender.destination, read_only=invocation.dry_run
         )
         stack.callback(store.close)
-        context = Context(options, patterns, follow, again, sender, report, spare)
+        context = Context(
+            options,
+            patterns,
+            follow,
+            again,
+            sender,
+            report,
+            spare,
+            deleted_bytes_max=deleted_bytes_max,
+        )
         tracker = stack.enter_context(closing(Tracker(context, store)))
         signals = stack.enter_context(_deferred_signals())
         try:
@@ -147,6 +162,8 @@ class _Loop:
         self._tracker.scan(time())
         pause_s = (thread_time() - begin_s) / _SCAN_SHARE
         self._scan_due_s = monotonic() + min(max(_SCAN_S, pause_s), _SCAN_S_MAX)
+        if self._context.has_new_seeds:
+            self._save()
         for path in sorted(self._tracker.locked):
             self._context.report.warn(
                 f"another `millstream ship` is sending {path} to {self._context.options.topic}; "
@@ -176,11 +193,14 @@ class _Loop:
         elif was_stalled and not self._is_stalled:
             output.warn(f"millstream: {self._context.options.topic} accepts records again")
         if monotonic() >= self._save_due_s:
-            self._save_due_s = monotonic() + _SAVE_S
-            try:
-                self._tracker.save()
-            except CommandError as error:  # Logs matter most when the disk is full.
-                self._context.report.warn(f"{error.message}; a restart will send duplicates")
+            self._save()
+
+    def _save(self) -> None:
+        self._save_due_s = monotonic() + _SAVE_S
+        try:
+            self._tracker.save()
+        except CommandError as error:  # Logs matter most when the disk is full.
+            self._context.report.warn(f"{error.message}; a restart will send duplicates")
 
     def _stop(self) -> None:
         self._tracker.flush()

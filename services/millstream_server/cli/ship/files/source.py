@@ -2,6 +2,8 @@
 
 import os
 
+from msgspec.structs import replace
+
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.ship.advice import time_advice
 from millstream_server.cli.ship.files.content import Content, FileId, id_of, version_of
@@ -11,6 +13,7 @@ from millstream_server.cli.ship.files.positions import MARK_BYTES, Mark, Positio
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
 from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
+from millstream_server.logs.line.split_lines import new_split_id
 
 _READ_BYTES = 256 * 1024
 _MARKS_MAX = 6
@@ -41,6 +44,10 @@ class Source:
         self.active_s = 0.0
         #: Since when the file has looked rewritten.
         self.doubted_s: float | None = None
+        #: Since when the file has been deleted with unread lines, and has not been read.
+        self.deleted_wait_s: float | None = None
+        #: True if the file was closed with unread lines, to free its disk space.
+        self.was_released = False
         self._context = context
         self._live_path = live_path
         self._key = _encode(f"{context.options.host}:{live_path}")
@@ -57,6 +64,10 @@ class Source:
         # Replaces a misleading modification time until the end of the file is reached.
         self._ended_ms: int | None = None
         self._has_sent = False
+        # The previous file, until the line that a container began there is sent from this one.
+        self._predecessor: Source | None = None
+        if not position.split_seed:
+            self.renew_seed()
 
     @property
     def holds_lines(self) -> bool:
@@ -68,6 +79,17 @@ class Source:
         """True if nothing was read yet."""
         return self._offset == 0
 
+    @property
+    def ends_inside_line(self) -> bool:
+        """True if the last bytes that were read leave a container's line without its last part."""
+        return self._reader is not None and bool(self._reader.cut_lines.open_lines)
+
+    def renew_seed(self) -> None:
+        """Choose other ids for long lines, because the offsets now stand for other lines."""
+        self.position.split_seed = new_split_id()
+        self._context.has_new_seeds = True
+        self._context.changed.add(self._live_path)
+
     # ---- the file
 
     def claim(self, status: os.stat_result) -> None:
@@ -78,7 +100,7 @@ class Source:
     def attach(self, path: str, status: os.stat_result, marks: list[Mark]) -> None:
         """Continue in a file that has the last of ``marks``."""
         self.claim(status)
-        self.has_unread, self.is_exhausted = True, False
+        self.has_unread, self.is_exhausted, self.was_released = True, False, False
         self.marks, self._reader, self._offset = marks, None, marks[-1].offset
         self.position.missing_since_s = None
         self.observe(path, status)
@@ -129,6 +151,7 @@ class Source:
         if self.content is not None:
             self.content.close()
             self.content = None
+            self.deleted_wait_s = None
             self._context.spare_descriptors += 1
 
     def verify(self) -> None:
@@ -153,8 +176,23 @@ class Source:
         """Forget that anything was sent."""
         self.marks, self._offset, self.has_unread = [_START], 0, True
 
-    def read(self, now_s: float) -> None:
-        """Read and send one portion."""
+    def continue_after(self, previous: "Source") -> None:
+        """Complete the line that a rotation has interrupted, if the previous file ends with one."""
+        self._predecessor = previous if previous.ends_inside_line else None
+
+    def marks_in_copy(self, copy: Content, marks: list[Mark]) -> list[Mark]:
+        """Send the held lines if a copy that has ``marks`` lacks some. Returns where to resume."""
+        if not self.holds_lines or copy.reaches(self._offset):
+            return marks
+        offset = marks[-1].offset
+        held = self._window[offset - self._offset :]
+        is_within_held = marks == self.marks and held.startswith(copy.read(offset, len(held)))
+        self.finish()
+        return [*marks, copy.end_mark()] if is_within_held else marks
+
+    def read(self, now_s: float, *, has_successor: bool) -> None:
+        """Read and send one portion. ``has_successor`` is True if an unread file follows."""
+        self.deleted_wait_s = None
         content = self.open()
         if self.is_new:
             self._ended_ms = end_of_old_copy_ms(content, self._context.options.zone, now_s)
@@ -179,7 +217,8 @@ class Source:
         entries = reader.feed(data, self._written_ms)
         self._send(reader, entries)
         if not self.has_unread and (content.is_compressed or not self._context.follow):
-            self.finish()
+            if not (has_successor and self.ends_inside_line):
+                self.finish()
             if content.corruption:
                 self._context.report.fail(
                     f"{self.position.path}: {content.corruption}; only its first {self._offset} "
@@ -231,8 +270,16 @@ class Source:
         if space < _ENTRY_BYTES_MIN:
             raise CommandError(f"max.message.bytes={limit} is too small for log lines")
         self._reader = EntryReader(
-            zone, space, encoding=encoding, position=self._offset, day_first=day_first
+            zone,
+            space,
+            encoding=encoding,
+            position=self._offset,
+            day_first=day_first,
+            split_seed=self.position.split_seed,
+            open_split_ids=mark.split_ids,
         )
+        if self._predecessor is not None and self._predecessor._reader is not None:
+            self._reader.cut_lines.take_over(self._predecessor._reader.cut_lines.open_lines)
         return self._reader
 
     def _send(self, reader: EntryReader, entries: list[Entry], unfinished_bytes: int = 0) -> None:
@@ -240,7 +287,11 @@ class Source:
         end = len(self._window) - (self._offset - offset)
         start = max(0, end - MARK_BYTES)
         if offset > self.marks[-1].offset:
-            mark = mark_after(self._window[start:end], offset, unfinished_bytes)
+            mark = replace(
+                mark_after(self._window[start:end], offset),
+                unfinished_bytes=unfinished_bytes,
+                split_ids=reader.open_split_ids(offset - unfinished_bytes),
+            )
             self.marks = [*self.marks[1 - _MARKS_MAX :], mark]
         self._window = self._window[start:]
         position.is_distinctive |= reader.timed_count > 0
@@ -260,6 +311,15 @@ class Source:
             context.changed.add(self._live_path)
 
         context.sink.send(self._key, self._headers, entries, acknowledge)
+        if self._predecessor is not None and offset > 0:
+            self._predecessor._pass_interrupted_line()
+            self._predecessor = None
+
+    def _pass_interrupted_line(self) -> None:
+        """Advance over the parts that the next file has sent with the rest of their line."""
+        if self._reader is not None:
+            self._reader.cut_lines.drop_open_lines()
+            self.finish()
 
     def _report(self, reader: EntryReader, entries: list[Entry]) -> None:
         report, name = self._context.report, self.position.name

@@ -3,8 +3,11 @@
 import os
 from collections import deque
 
+from millstream_server.cli.ship.files.content import FileId
 from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.deleted_space import DeletedSpaceGuard
 from millstream_server.cli.ship.files.discovery import Listing
+from millstream_server.cli.ship.files.recognition import FileRecognizer, LookalikeWait
 from millstream_server.cli.ship.files.rotation import RotatedLog
 from millstream_server.cli.ship.files.store import PositionStore
 
@@ -25,9 +28,12 @@ class Tracker:
         self._state_prefix = os.path.realpath(context.options.state_folder / "positions.")
         self._logs: dict[str, RotatedLog] = {}
         self._busy: deque[RotatedLog] = deque()
+        self._waits: dict[FileId, LookalikeWait] = {}
+        self._deleted_space = DeletedSpaceGuard(context.report, context.deleted_bytes_max)
+        states = store.load_all()
+        context.known.add(states)
         # Logs that these patterns selected earlier may have only rotated files now.
-        for path, state in store.load_all().items():
-            context.known.add(state.positions)
+        for path, state in states.items():
             patterns = {state.pattern, *(position.pattern for position in state.positions)}
             if any(pattern in context.patterns for pattern in patterns):
                 self.locked.add(path)
@@ -40,6 +46,7 @@ class Tracker:
     def scan(self, now_s: float) -> None:
         """Look for new, changed and rotated files."""
         self._scan(now_s)
+        self._deleted_space.check(self._logs.values(), now_s)
         if self.is_stale:
             self._scan(now_s)
         waiting = set(self._busy)
@@ -63,6 +70,7 @@ class Tracker:
 
     def save(self) -> None:
         """Store the acknowledged positions. Raises CommandError."""
+        self._context.has_new_seeds = False
         changed = self._context.changed
         states = {path: self._logs[path].state for path in changed if path in self._logs}
         self._store.save(states)
@@ -87,9 +95,11 @@ class Tracker:
                 self.locked.add(path)
             else:
                 self.locked.discard(path)
+                context.known.discard(path)
                 self._logs[path] = RotatedLog(context, path, state)
         # A renamed file may look like a new log, so every log first claims its own files.
         for log in self._logs.values():
             log.locate(listing, now_s)
-        for log in self._logs.values():
-            log.adopt(now_s)
+        recognizer = FileRecognizer(context, list(self._logs.values()), listing, self._waits, now_s)
+        recognizer.run()
+        self._waits = recognizer.waits

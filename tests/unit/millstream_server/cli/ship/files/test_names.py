@@ -16,6 +16,7 @@ from millstream_server.cli.ship.files.names import live_name, service_of_path
         "app.1.log",
         "app-2026-01-05T08-00-00.000.log.gz",
         "app.2026-01-05.3.log",
+        "app__2026-01-05_00-00-00.log",
     ],
 )
 def test_rotated_names_lead_to_the_live_name(name):

@@ -1,124 +1,18 @@
 """Real files are written, rotated and shipped, with a simulated clock and cluster."""
 
 import gzip
-import io
 import os
 import random
 import shutil
 import sqlite3
 from collections import Counter
 from contextlib import closing
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from millstream_server.cli.invocation.failures import CommandError
-from millstream_server.cli.invocation.output import Output
-from millstream_server.cli.ship.files.context import Context
-from millstream_server.cli.ship.files.report import Report
-from millstream_server.cli.ship.files.store import PositionStore
-from millstream_server.cli.ship.files.tracker import Tracker
-from millstream_server.cli.ship.options import ShipOptions
-
-BANNER = ["#Fields: " + "name " * 300]
-TIMED = [f"2026-01-05T08:00:{second:02}Z INFO {'text ' * 20}" for second in range(60)]
-
-
-class Machine:
-    """A folder of logs, a shipper that can crash, and the sink of that shipper."""
-
-    record_bytes_max = 1 << 20
-
-    def __init__(self, root):
-        self.folder, self.state = root.resolve() / "shop", root / "state"
-        self.folder.mkdir()
-        self.now_s = 1_800_000_000.0
-        self.stored, self.pending, self.tracker = [], [], None
-        self.times = []
-        self.stderr = io.StringIO()
-
-    @property
-    def messages(self):
-        return self.stderr.getvalue()
-
-    def send(self, key, headers, entries, done):
-        self.times += [datetime.fromtimestamp(e.timestamp_ms / 1000, UTC) for e in entries]
-        self.pending.append(([entry.value.decode() for entry in entries], done))
-
-    def acknowledge(self, count=None):
-        for values, done in self.pending[:count]:
-            self.stored += values
-            done()
-        del self.pending[:count]
-
-    def start(self, pattern="*.log", *, follow=True, again=False, descriptors=100, topic="logs"):
-        self.crash()
-        self.report = Report(Output(stderr=self.stderr, quiet=True))
-        options = ShipOptions(topic, None, "web-1", UTC, self.state)
-        patterns = [str(self.folder / pattern)]
-        self.context = Context(options, patterns, follow, again, self, self.report, descriptors)
-        self.store = PositionStore(self.state, topic)
-        self.tracker = Tracker(self.context, self.store)
-
-    def crash(self):
-        if self.tracker:
-            self.tracker.close()
-            self.store.close()
-        self.pending, self.tracker = [], None
-
-    def poll(self, *pauses_s):
-        for pause_s in pauses_s or (0.25, 2, 2):
-            self.now_s += pause_s
-            self.tracker.scan(self.now_s)
-            while self.tracker.read(self.now_s):
-                pass
-            self.acknowledge()
-        self.tracker.save()
-
-    def run(self, pattern="*.log", **options):
-        """Ship once, and return the new lines."""
-        before = len(self.stored)
-        self.start(pattern, follow=False, **options)
-        self.poll(0.25)
-        self.tracker.flush()
-        self.tracker.save()
-        self.crash()
-        return self.stored[before:]
-
-    def write(self, lines, name="app.log", mode="ab"):
-        data = lines if isinstance(lines, bytes) else "".join(f"{x}\n" for x in lines).encode()
-        with open(self.folder / name, mode) as file:
-            file.write(data)
-        self.now_s += 0.01
-        os.utime(self.folder / name, (self.now_s, self.now_s))
-
-    def rotation(self, method, compress):
-        """Rotate as logrotate does, and yield between the steps."""
-        live, first = self.folder / "app.log", self.folder / "app.log.1"
-        numbered = {int(path.name.split(".")[2]): path for path in self.folder.glob("app.log.*")}
-        for number, path in sorted(numbered.items(), reverse=True):
-            path.rename(path.with_name(path.name.replace(str(number), str(number + 1))))
-        yield
-        if method == "rename":
-            live.rename(first)
-            yield
-        else:
-            yield from self._write_slowly(live.read_bytes(), first.name)
-        self.write(b"", mode="wb")
-        yield
-        if compress:
-            yield from self._write_slowly(gzip.compress(first.read_bytes()), "app.log.1.gz")
-            shutil.copystat(first, f"{first}.gz")
-            first.unlink()
-
-    def rotate(self, method="rename", compress=False):
-        list(self.rotation(method, compress))
-
-    def _write_slowly(self, data, name):
-        for half in (data[: len(data) // 2], data[len(data) // 2 :]):
-            self.write(half, name)
-            yield
+from tests.fakes.shipping_machine import BANNER, TIMED, Machine
 
 
 @pytest.fixture
@@ -369,13 +263,17 @@ def test_there_may_be_more_files_than_descriptors(machine):
     assert machine.context.spare_descriptors == 0
 
 
-def test_positions_of_format_1_are_resumed(machine):
-    shutil.copytree(Path(__file__).with_name("positions_v1"), machine.state)
+def restore_positions(machine, name):
+    shutil.copytree(Path(__file__).with_name(name), machine.state)
     with closing(sqlite3.connect(machine.state / "positions.db")) as database, database:
         database.execute(
             "UPDATE logs SET path = ?, state = replace(state, '/srv/shop', ?)",
             (bytes(machine.folder / "app.log"), str(machine.folder)),
         )
+
+
+def test_positions_of_format_1_are_resumed(machine):
+    restore_positions(machine, "positions_v1")
     machine.write(gzip.compress("".join(f"{x}\n" for x in TIMED[:20]).encode()), "app.log.1.gz")
     machine.write(TIMED[20:])
     assert machine.run() == TIMED[40:]
@@ -468,3 +366,206 @@ def test_the_same_text_after_copytruncate_is_sent_once_more(machine):
     machine.write(["ok"])
     machine.poll(20, 20, 20, 20)
     assert (machine.stored, machine.messages) == (["ok", "ok"], "")
+
+
+def text_of(lines):
+    return "".join(f"{line}\n" for line in lines).encode()
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("pattern", ["app.log", "**/*"])
+@pytest.mark.parametrize("name", ["saved.txt", "app-before.log", "kept/2026/app.log.1", "saved.gz"])
+def test_a_copy_with_any_name_continues_a_truncated_file(machine, name, pattern, is_down):
+    machine.write(TIMED[:20])
+    machine.start(pattern)
+    machine.poll()
+    if is_down:
+        machine.stop()
+    machine.write(TIMED[20:40])
+    pack = gzip.compress if name.endswith(".gz") else bytes
+    machine.write(pack(text_of(TIMED[:40])), name)
+    if not is_down:
+        machine.tracker.scan(machine.now_s)
+    machine.write(TIMED[40:], mode="wb")
+    if is_down:
+        machine.start(pattern)
+    machine.poll(0.25, 2, 20, 20)
+    assert (sorted(machine.stored), machine.messages) == (TIMED, "")
+    assert machine.run(pattern) == []
+
+
+def test_a_file_that_keeps_growing_with_the_same_lines_is_a_log_of_its_own(machine):
+    machine.start()
+    for line in TIMED[:10]:
+        for name in ("app.log", "app-all.log"):
+            machine.write([line], name)
+        machine.poll(1)
+    assert machine.stored.count(TIMED[0]) == 2
+    machine.poll()
+    assert Counter(machine.stored) == Counter(TIMED[:10] * 2)
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("dropped", [0, 20])
+def test_a_file_that_is_replaced_by_all_or_the_last_of_its_lines_continues(
+    machine, dropped, is_down
+):
+    machine.write(TIMED[:40])
+    machine.start()
+    machine.poll()
+    if is_down:
+        machine.stop()
+    machine.write(TIMED[dropped:], "new")
+    (machine.folder / "new").rename(machine.folder / "app.log")
+    if is_down:
+        machine.start()
+    machine.poll()
+    assert (machine.stored, machine.messages) == (TIMED, "")
+    assert machine.run() == []
+
+
+def test_a_hard_link_that_a_later_run_names_is_not_sent_again(machine):
+    machine.write(["a"])
+    machine.run("app.log")
+    os.link(machine.folder / "app.log", machine.folder / "link.txt")
+    assert machine.run("link.txt") == []
+
+
+def test_the_files_that_a_link_has_named_between_two_runs_are_sent(machine):
+    link = machine.folder / "current"
+    machine.write(["history"], "app-2026-01-01.log")
+    for day, line in enumerate("abc", 2):
+        machine.write([line], f"app-2026-01-0{day}.log")
+        link.unlink(missing_ok=True)
+        link.symlink_to(f"app-2026-01-0{day}.log")
+        if line != "b":
+            machine.run("current")
+    assert machine.stored == list("abc")
+
+
+def test_history_and_other_logs_in_subfolders_are_not_sent_unasked(machine):
+    machine.write(["history"], "old/app.log.2")
+    machine.write(["a"])
+    assert machine.run() == ["a"]
+    for name in ("jobs/app.log.1", "archive/app.log", "archive/app.log.1"):
+        machine.write(["another log"], name)
+    assert machine.run() == []
+
+
+@pytest.mark.parametrize("copied", [3, 30])
+def test_lines_that_were_read_after_the_copy_are_sent_once(machine, copied):
+    machine.write(TIMED[:2])
+    machine.start()
+    machine.poll()
+    machine.write(TIMED[2 : copied + 1])
+    machine.poll(0)
+    machine.write(TIMED[:copied], "app.log.1")
+    machine.write(TIMED[copied + 1 :], mode="wb")
+    machine.poll()
+    assert (machine.stored, machine.messages) == (TIMED, "")
+
+
+def test_unread_lines_between_copy_and_truncation_are_reported(machine):
+    machine.write(TIMED[:20])
+    machine.start()
+    machine.poll()
+    machine.write(TIMED[20:40])
+    machine.tracker.scan(machine.now_s)
+    machine.write(TIMED[:30], "app.log.1")
+    machine.write(TIMED[40:], mode="wb")
+    machine.poll()
+    assert machine.stored == TIMED[:30] + TIMED[40:]
+    assert f"the lines after byte {len(text_of(TIMED[:30]))} are lost" in machine.messages
+
+
+def test_rotations_that_outran_their_retention_are_reported(machine):
+    machine.write(["a"])
+    machine.run()
+    machine.rotate()
+    machine.run()
+    for line in "bc":
+        machine.write([line])
+        machine.rotate()
+    for name in ("app.log.2", "app.log.3"):
+        (machine.folder / name).unlink()
+    assert machine.run() == ["c"]
+    assert "possible gap" in machine.messages
+
+
+def outage_with_deleted_files(machine, limit):
+    """Write and delete three files of 2,540 bytes, while nothing is read."""
+    machine.start(deleted_bytes_max=limit)
+    for start in (0, 20, 40):
+        machine.write(TIMED[start : start + 20])
+        machine.tracker.scan(machine.now_s)
+        (machine.folder / "app.log").unlink()
+        for _ in range(4):
+            machine.now_s += 11
+            machine.tracker.scan(machine.now_s)
+    machine.poll(1, 20, 20)
+
+
+def test_the_space_of_deleted_files_is_reported_and_kept_without_a_limit(machine):
+    outage_with_deleted_files(machine, None)
+    assert machine.stored == TIMED
+    first, second = machine.messages.splitlines()
+    assert "1 deleted file open, which keeps 2,540 bytes" in first
+    assert "2 deleted files open, which keeps 5,080 bytes" in second
+    assert not machine.report.has_failed
+
+
+def test_the_oldest_deleted_files_are_released_above_the_limit(machine):
+    outage_with_deleted_files(machine, 6000)
+    assert machine.stored == TIMED[20:]
+    assert machine.messages.count("gap: closed the deleted file") == 1
+    assert machine.report.has_failed
+
+
+def test_a_released_file_continues_in_its_compressed_copy(machine):
+    machine.write(TIMED)
+    machine.start(deleted_bytes_max=0)
+    machine.tracker.scan(machine.now_s)
+    machine.rotate(compress=True)
+    for _ in range(4):
+        machine.now_s += 11
+        machine.tracker.scan(machine.now_s)
+    machine.poll()
+    assert (machine.stored, machine.messages) == (TIMED, "")
+
+
+@pytest.mark.parametrize("compress", [False, True])
+@pytest.mark.parametrize("follow", [False, True])
+def test_a_line_of_a_container_that_spans_a_rotation_arrives_whole(machine, follow, compress):
+    start, line = b"2026-01-05T10:20:30Z stdout ", "Größe".encode()
+    machine.write(start + b"F first\n" + start + b"P " + line[:3] + b"\n")
+    machine.rotate(compress=compress)
+    machine.write(start + b"F " + line[3:] + b"\n")
+    machine.start("app.log*", follow=follow)
+    machine.poll(20, 2, 20)
+    assert machine.stored == ["first", "Größe"]
+    assert machine.run("app.log*") == []
+
+
+@pytest.mark.parametrize("acknowledged", [0, 6, None])
+def test_the_pieces_of_a_long_line_share_an_id_across_runs(machine, acknowledged):
+    machine.write(b"first\n" + b"green tea," * 230_000)
+    machine.start(follow=False)
+    machine.tracker.scan(machine.now_s)
+    machine.tracker.save()
+    while machine.tracker.read(machine.now_s):
+        pass
+    machine.acknowledge(acknowledged)
+    machine.tracker.save()
+    machine.write(b"the end\n")
+    assert machine.run()[-1].endswith("the end")
+    pieces = [entry for entry in machine.entries if entry.value != b"first"]
+    assert len({dict(piece.headers)["split_line"] for piece in pieces}) == 1
+
+
+def test_positions_with_split_ids_are_resumed(machine):
+    restore_positions(machine, "positions_v1_split_ids")
+    machine.write(text_of(TIMED) + b"green tea," * 230_000 + b"the end\nnext\n")
+    assert machine.run()[-1] == "next"
+    assert {entry.headers for entry in machine.entries[:-1]} == {
+        (("split_line", b"38e9dc491e6eb7f6"),)
+    }
