@@ -69,7 +69,11 @@ def continuation_in(
         # Every file of the log may begin with these bytes, and the content was rotated first.
         is_new_enough = modified_ns >= position.version.modified_ns
         preference = (was_rotated, is_new_enough, -modified_ns)
-    rank = (marks[-1].offset, *preference)
+    # The file may only have been renamed after the listing, and its copy may be incomplete.
+    is_original = file.status.st_ino == position.version.inode and (
+        is_timed or modified_ns == position.version.modified_ns
+    )
+    rank = (marks[-1].offset, is_original, *preference)
     return Continuation(file, marks, rank)
 
 

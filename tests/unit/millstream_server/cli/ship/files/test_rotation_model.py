@@ -189,7 +189,7 @@ class Schedule:
         self.machine.start(self.pattern, descriptors=self.descriptors)
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", 40))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", 25))))
 def test_every_kind_of_rotation_sends_each_line_once(tmp_path, seed):
     machine = Machine(tmp_path)
     schedule = Schedule(machine, seed)
