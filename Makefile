@@ -72,7 +72,7 @@ dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release, and
 check: setup ## Run every static check, and compare the generated files with their sources
 	@tools/checks/run $(BIN)
 
-test: $(call named,test,suite) ## Run the test suite, or other tests, such as the fast NAME=unit: NAME WORKERS
+test: $(call named,test,suite) ## Run the test suite, one package's tests, or the fast NAME=unit: NAME ONLY WORKERS
 
 ## Stress and measure
 
@@ -137,19 +137,30 @@ generate/release-protos: setup ## Save the protos of a release, which `make chec
 
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
 # one worker, because its tests share clusters. Tests of real processes wait much of the time, so it
-# takes five workers to keep two cores busy. The tests are collected once beforehand, because every
-# worker would otherwise compile the same modules in a fresh clone.
-COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
+# takes four workers to keep two cores busy.
+PYTEST := $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder -rfEs
+SUITE := $(PYTEST) --numprocesses $(or $(WORKERS),4)
+# ONLY names tests, or a package of the source, whose tests are in the same path below tests/unit.
+tests_of = $(patsubst services/%,tests/unit/%,$(patsubst metadata_raft/%,tests/unit/%,$(patsubst client_sdk/python/%,tests/unit/%,$(1))))
+SELECTED := $(call tests_of,$(ONLY))
 
-test/suite: setup ## Run the test suite (the default): WORKERS
-	@$(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait
-	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs -m 'not campaign'
+# In a fresh clone, every worker would compile the same modules, so they are imported once beforehand.
+COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
+COMPILE := [ -d tests/unit/__pycache__ ] || { $(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait; }
+
+test/suite: setup ## Run the test suite (the default), or all tests of a path: ONLY WORKERS
+	@$(if $(ONLY),,$(COMPILE))
+	@$(SUITE) -m 'not campaign$(if $(ONLY),, and not full)' $(SELECTED)
+
+test/full: setup ## Run the test suite with every client, language, release and fault: WORKERS
+	@$(COMPILE)
+	@$(SUITE) -m 'not campaign'
 
 test/conformance: setup ## Run the same scenarios for every SDK, and print their table
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
-test/unit: setup ## Run the fast tests only
-	@$(BIN)/python -m pytest --numprocesses auto tests/unit
+test/unit: setup ## Run the fast tests, which start no processes: ONLY
+	@$(PYTEST) --numprocesses auto -p tests.no_processes -m 'not slow and not full' $(or $(SELECTED),tests/unit)
 
 test/campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
 	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tools/tests

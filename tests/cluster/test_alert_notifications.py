@@ -38,6 +38,7 @@ def test_an_alert_fires_with_its_lines_and_resolves(alerting):
     assert forwarded.body["alerts"][0]["fingerprint"] == alert["fingerprint"]
 
 
+@pytest.mark.full
 def test_alertmanager_accepts_any_field_as_a_label_and_deleting_the_rule_resolves(alerting):
     fields = ["http.route", "alertname", "5xx"]
     alerting.create(
@@ -52,6 +53,7 @@ def test_alertmanager_accepts_any_field_as_a_label_and_deleting_the_rule_resolve
     wait_until(lambda: alerting.alertmanager.forwarded("firing", alertname="millstream-test"))
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("fault", ["killed", "frozen"])
 def test_no_transition_is_missed_when_the_evaluating_node_fails(alerting, fault):
     ending, pending, starting, brief = (

@@ -48,6 +48,7 @@ def test_a_topic_can_be_read_everywhere_as_soon_as_it_is_made(brokers: list[str]
         assert curl(brokers[number - 1], "BrokerService/Subscribe", request) == []
 
 
+@pytest.mark.full
 def test_a_person_at_a_shell_needs_one_call(brokers: list[str]) -> None:
     curl(brokers[0], "MetadataService/CreateTopic", {"name": "shell", "partitionCount": 2})
     for number in range(6):

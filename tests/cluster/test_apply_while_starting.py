@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from millstream import Admin
 from millstream_server.cli.main import main
 from millstream_server.local_cluster.supervisor import LocalCluster
+
+pytestmark = pytest.mark.full
 
 COMBINED = {"process.roles": ["metadata", "broker"], "default.replication.factor": 0}
 

@@ -115,6 +115,7 @@ def wait_for_retries(node, *operations):
     )
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_a_kafka_consumer_waits_for_the_archive_and_misses_nothing(
     node, unread, outage, tmp_path, library

@@ -106,6 +106,7 @@ def running(path, settings):
         node.stop()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["bucket", "folder"])
 def test_an_empty_cluster_with_the_same_id_deletes_only_its_own_objects(kind, request, tmp_path):
     archive = request.getfixturevalue(kind)
@@ -155,6 +156,7 @@ def test_a_wrong_url_and_a_restored_folder_change_nothing_in_an_archive(folder, 
         wait_until(lambda: folder.lines() == ["original", "restored", "shared"], pause_s=0.1)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("action", ["trim", "delete topic"])
 def test_a_running_copy_deletes_nothing_of_the_original(action, folder, tmp_path):
     lines = ["first", "second"]

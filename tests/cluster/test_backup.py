@@ -14,6 +14,8 @@ from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 
 def millstream(servers: str, *arguments: str, stdin: bytes = b"") -> bytes:
     """Run a command, and return its stdout."""

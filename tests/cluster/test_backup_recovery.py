@@ -88,6 +88,7 @@ def filled_topic(native, record_count):
     return topic, list(enumerate(values))
 
 
+@pytest.mark.full
 def test_a_restarted_broker_continues_its_first_round(tmp_path):
     folder = tmp_path / "archive"
     settings = archive_settings(folder) | {"backup.interval.ms": 0}
@@ -122,6 +123,7 @@ def test_the_next_run_continues_an_interrupted_copy(native, large, tmp_path, mon
     assert restored(native, topic, folder) == records
 
 
+@pytest.mark.full
 def test_a_separate_backup_outlasts_failovers_and_replaces_missing_objects(
     native, large, tmp_path, monkeypatch, capsys
 ):
@@ -144,6 +146,7 @@ def test_a_separate_backup_outlasts_failovers_and_replaces_missing_objects(
     assert restored(native, topic, folder) == records
 
 
+@pytest.mark.full
 def test_a_separate_backup_follows_a_data_folder_that_was_rolled_back(tmp_path):
     folder = tmp_path / "backup"
     with running(tmp_path / "first") as native:

@@ -106,6 +106,7 @@ def test_a_change_is_audited_and_not_made_with_an_unknown_field(node: EmbeddedNo
     assert any('"audit"' in line and "audited" in line and "127.0.0.1" in line for line in lines)
 
 
+@pytest.mark.full
 def test_a_page_publishes_streams_and_sees_an_error(
     node: EmbeddedNode, origin: str, chromium: Chromium
 ) -> None:
@@ -127,6 +128,7 @@ def test_a_page_publishes_streams_and_sees_an_error(
     assert seen == [1, 500, 250_000, "INVALID_REQUEST"]
 
 
+@pytest.mark.full
 def test_a_page_speaks_grpc_web_as_text(
     node: EmbeddedNode, origin: str, chromium: Chromium
 ) -> None:
@@ -142,6 +144,7 @@ def test_a_page_speaks_grpc_web_as_text(
     assert body == "\0\0\0\0\x02\x08\x01" + "\x80\0\0\0\x10grpc-status: 0\r\n"
 
 
+@pytest.mark.full
 def test_the_example_tails_a_topic_until_it_is_left(
     node: EmbeddedNode, origin: str, chromium: Chromium
 ) -> None:
@@ -158,6 +161,7 @@ def test_the_example_tails_a_topic_until_it_is_left(
         time.sleep(0.02)
 
 
+@pytest.mark.full
 def test_a_page_of_another_origin_is_refused(
     node: EmbeddedNode, origin: str, chromium: Chromium
 ) -> None:
@@ -167,6 +171,7 @@ def test_a_page_of_another_origin_is_refused(
     assert f"the origin '{other}' is not in cors.allowed.origins" in node.log_path.read_text()
 
 
+@pytest.mark.full
 def test_a_page_of_the_nodes_own_origin_is_refused(node: EmbeddedNode, chromium: Chromium) -> None:
     """As after DNS rebinding: the browser sends no preflight, and shows the page the response."""
     chromium.open(f"http://{node.address}/")

@@ -106,6 +106,7 @@ def test_records_go_in_and_come_out_as_they_were(shell: Shell):
     assert (last["offset"], last["key"], last["value"]) == (3, "", "emptykey")
 
 
+@pytest.mark.full
 def test_the_last_records_and_those_since_a_time_are_one_call_away(shell: Shell):
     shell.out("topic", "create", "recent", "-p", "2")
     for number in range(6):
@@ -120,6 +121,7 @@ def test_the_last_records_and_those_since_a_time_are_one_call_away(shell: Shell)
     assert (code, "'someday' is not a time" in err) == (2, True)
 
 
+@pytest.mark.full
 def test_a_topic_lives_and_dies(shell: Shell):
     shell.out("topic", "create", "life", "-p", "2", "-c", "retention.ms=60000")
     assert shell.run("topic", "create", "life")[0] == 64 + 6
@@ -136,6 +138,7 @@ def test_a_topic_lives_and_dies(shell: Shell):
     assert shell.run("topic", "describe", "life")[0] == 64 + 5
 
 
+@pytest.mark.full
 def test_a_group_reads_commits_and_is_reset(shell: Shell):
     shell.out("produce", "shared", "-p", "0", stdin=b"a\nb\nc\nd\n")
     assert shell.out("consume", "shared", "-g", "team", "-e").split() == ["a", "b", "c", "d"]
@@ -154,6 +157,7 @@ def test_a_group_reads_commits_and_is_reset(shell: Shell):
     assert shell.run("group", "describe", "team")[0] == 64 + 5
 
 
+@pytest.mark.full
 def test_only_a_node_that_is_gone_is_unregistered(shell: Shell):
     (node,) = json.loads(shell.out("cluster", "describe", "--format", "json"))["nodes"]
     running = str(node["nodeId"])
@@ -164,6 +168,7 @@ def test_only_a_node_that_is_gone_is_unregistered(shell: Shell):
     assert shell.run("node", "unregister", "77", "-y")[0] == 64 + 5
 
 
+@pytest.mark.full
 def test_the_node_is_healthy_and_tells_so(shell: Shell):
     assert shell.out("health").startswith("MILLSTREAM OK - 1 broker, 1 coordinator")
     assert json.loads(shell.out("cluster", "health", "--format", "json"))["healthy"] is True
@@ -173,6 +178,7 @@ def test_the_node_is_healthy_and_tells_so(shell: Shell):
     assert node["version"] == __version__
 
 
+@pytest.mark.full
 def test_errors_are_one_sentence(shell: Shell):
     code, out, err = shell.run("consume", "nowhere", "-e")
     assert (code, out) == (64 + 5, "")
@@ -183,6 +189,7 @@ def test_errors_are_one_sentence(shell: Shell):
     assert shell.run("health", "-b", "127.0.0.1:1", "--timeout", "1")[0] == 2
 
 
+@pytest.mark.full
 def test_the_kafka_port_as_bootstrap_address_is_explained(shell: Shell):
     code, _, err = shell.run("topic", "list", "-b", shell.kafka_address, "--timeout", "2")
     assert code == 64 + 14
@@ -190,12 +197,14 @@ def test_the_kafka_port_as_bootstrap_address_is_explained(shell: Shell):
     assert "millstream up" not in err
 
 
+@pytest.mark.full
 def test_a_second_process_on_the_folder_is_refused(shell: Shell):
     code, _, err = shell.run("up", "--data", str(shell.folder), "--port", "1")
     assert code == 1
     assert "port 1" in err or "another process uses" in err
 
 
+@pytest.mark.full
 def test_an_export_has_only_the_committed_records(shell: Shell):
     shell.out("topic", "create", "exported", "-p", "1")
     with Producer(
@@ -216,6 +225,7 @@ def test_an_export_has_only_the_committed_records(shell: Shell):
     assert "an open transaction holds back the records from offset 4" in err
 
 
+@pytest.mark.full
 def test_a_restart_keeps_everything(shell: Shell, ports: list[int]):
     shell.out("produce", "kept", stdin=b"one\ntwo\n")
     assert shell.out("consume", "kept", "-g", "keepers", "-n", "1") == "one\n"

@@ -55,6 +55,7 @@ def node(tmp_path_factory):
         made.stop()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "listed.test"])
 def test_the_console_loads_and_calls_its_node_without_a_warning(node, chromium, host):
     logged = len(node.log_path.read_text())
@@ -66,6 +67,7 @@ def test_the_console_loads_and_calls_its_node_without_a_warning(node, chromium, 
     assert '"audit"' not in lines
 
 
+@pytest.mark.full
 def test_a_site_that_points_its_name_at_the_node_gets_neither_files_nor_data(node, chromium):
     origin = f"http://{node.address.replace('127.0.0.1', 'rebound.test')}"
     chromium.open(f"{origin}/")
@@ -74,6 +76,7 @@ def test_a_site_that_points_its_name_at_the_node_gets_neither_files_nor_data(nod
     assert (status, error["code"]) == (403, "permission_denied")
 
 
+@pytest.mark.full
 def test_a_secure_node_serves_the_files_to_anyone_and_data_after_a_login(chromium, tmp_path):
     with up(tmp_path, "--secure") as text:
         url = re.search(r"The console is at (https://\S+)", text)[1]

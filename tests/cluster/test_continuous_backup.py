@@ -15,7 +15,7 @@ from tests.cluster.sealed_topic import Topic
 from tests.tiered_topics import RECORDS, TieredTopic, archive_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 CONFIG = {
     "archive.delete.delay.ms": 1000,
     "backup.interval.ms": 500,

@@ -14,7 +14,7 @@ from tests.cluster.damages import is_sound, log_folder
 from tests.cluster.replicated import TOPIC, partitions
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def test_one_brokers_damaged_files_are_repaired_from_its_peers(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 from tests.cluster.manual import ROOT, TIMEOUT_S, Example, Terminal, examples
 from tests.fakes.interfaces import ports_in_a_row
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 NODE_IDS = (1, 2, 3)
 ADMINISTER = """

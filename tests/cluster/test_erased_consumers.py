@@ -16,7 +16,7 @@ from tests.kafka.single_node import single_node
 from tests.tiered_topics import archive_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "0"}
 
 

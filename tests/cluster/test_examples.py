@@ -12,7 +12,7 @@ import pytest
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from tests.repository import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 NEW_YEAR_MS = 1_767_225_600_000
 ORDERS = TopicPartition("orders", 0)
 

@@ -138,6 +138,7 @@ def test_every_extra_for_users_is_tested_here():
     assert EXTRAS["all"] == ["millstream[server,cli,arrow]"]
 
 
+@pytest.mark.full
 def test_the_sdk_needs_no_extra(install, servers):
     run = install("")
     run(IMPORT_ALL, "millstream")
@@ -146,15 +147,18 @@ def test_the_sdk_needs_no_extra(install, servers):
     assert "millstream[server,cli]" in run(COMMAND, "--help", status=1)
 
 
+@pytest.mark.full
 def test_compression(install, servers):
     install("compression")(READ, servers, "compressed", *CODECS)
 
 
+@pytest.mark.full
 def test_arrow(install, servers):
     pytest.importorskip("pyarrow")
     install("arrow")(ARROW, servers)
 
 
+@pytest.mark.full
 def test_cli(install, servers, tmp_path):
     with Producer(bootstrap_servers=servers, compression_type="zstd") as producer:
         producer.send("cli", "a" * 1_000)
@@ -167,6 +171,7 @@ def test_cli(install, servers, tmp_path):
     assert "sent 1 record" in run(COMMAND, "ship", "app.log", "--state-dir", "state", "-b", servers)
 
 
+@pytest.mark.full
 def test_server(install):
     run = install("server")
     run(
@@ -179,6 +184,7 @@ def test_server(install):
     run(SERVE)
 
 
+@pytest.mark.full
 def test_the_small_environment_of_the_makefile_suffices_for_demo_and_dist(install):
     extras = re.findall(r"^SMALL_EXTRAS := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
     imports = "import tools.demo.__main__, tools.release.__main__"

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.shell import curl, run_curl
 from tests.programs import installed, node_with
@@ -34,6 +36,7 @@ def test_a_client_generated_from_the_protos_publishes_and_subscribes(
     ]
 
 
+@pytest.mark.full
 def test_a_client_of_node_js_publishes_and_subscribes(shared_node: EmbeddedNode) -> None:
     node = node_with("@grpc/grpc-js")
     script = ROOT / "tests" / "conformance" / "node_client.js"
@@ -74,6 +77,7 @@ def test_a_command_line_works_by_reflection(shared_node: EmbeddedNode) -> None:
     assert [record.get("valueText", record.get("value")) for record in got] == ["hello", "/w=="]
 
 
+@pytest.mark.full
 def test_grpcurl_lists_describes_and_calls(shared_node: EmbeddedNode) -> None:
     grpcurl = installed("grpcurl")
 

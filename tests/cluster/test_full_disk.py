@@ -137,6 +137,7 @@ def is_stored(folder: Path, text: bytes) -> bool:
     return False
 
 
+@pytest.mark.full
 def test_a_flood_spares_quiet_topics_and_its_sealed_records_can_be_trimmed(
     small_disk: Path,
 ) -> None:
@@ -186,6 +187,7 @@ def test_a_flood_spares_quiet_topics_and_its_sealed_records_can_be_trimmed(
         node.stop()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("topic", ["logs", "plain"])
 def test_a_node_restarts_and_trims_on_a_disk_that_another_program_has_filled(
     small_disk: Path, tmp_path: Path, topic: str
@@ -216,6 +218,7 @@ def test_a_node_restarts_and_trims_on_a_disk_that_another_program_has_filled(
         node.stop()
 
 
+@pytest.mark.full
 def test_leads_leave_a_full_broker_which_comes_back_by_itself(tmp_path: Path) -> None:
     config = {"replica.lag.time.max.ms": "2000"}
     with LocalCluster.create(
@@ -248,6 +251,7 @@ def test_leads_leave_a_full_broker_which_comes_back_by_itself(tmp_path: Path) ->
             cluster.stop()
 
 
+@pytest.mark.full
 def test_where_no_disk_has_room_leads_stay_and_records_can_be_read(tmp_path: Path) -> None:
     with (
         LocalCluster.create(tmp_path / "cluster", metadata=1, brokers=2, coordinators=1) as cluster,

@@ -103,6 +103,7 @@ def test_members_that_come_and_go_get_every_record_once(shared_node: EmbeddedNod
     assert sum(committed(shared_node, "g-shared").values()) == len(ledger.deliveries)
 
 
+@pytest.mark.full
 def test_a_restless_group_gets_every_record_once_and_commits_never_go_back(
     shared_node: EmbeddedNode,
 ) -> None:
@@ -181,6 +182,7 @@ def test_a_static_member_finds_its_partitions_again(shared_node: EmbeddedNode) -
 # --- crashes ------------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 def test_a_killed_members_partitions_are_read_on_by_others(
     shared_node: EmbeddedNode, tmp_path: Path
 ) -> None:
@@ -229,6 +231,7 @@ def test_a_coordinator_that_comes_back_within_the_session_disturbs_nobody(
     ledger.check_clean()
 
 
+@pytest.mark.full
 def test_a_coordinator_that_is_away_for_longer_than_the_session_loses_nothing(
     own_node: EmbeddedNode,
 ) -> None:

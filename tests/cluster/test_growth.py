@@ -7,7 +7,7 @@ import pytest
 from tests.cluster.machines.network import run_story
 from tests.compatibility.release import RELEASED, unpack
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def test_a_folder_of_release_0_2_0_grows_while_clients_run(tmp_path: Path) -> None:

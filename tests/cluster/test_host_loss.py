@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from millstream import Admin, NewTopic, Producer, TopicPartition
 from millstream_server.cli.main import main
 from millstream_server.local_cluster.supervisor import LocalCluster
@@ -23,6 +25,7 @@ def is_spread(admin: Admin) -> bool:
     )
 
 
+@pytest.mark.full
 def test_writes_continue_and_new_partitions_stay_spread_while_a_host_is_down(
     tmp_path: Path,
 ) -> None:

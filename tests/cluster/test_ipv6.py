@@ -15,7 +15,10 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.certificate_authority import Authority, node_name
 
-pytestmark = pytest.mark.skipif(not socket.has_ipv6, reason="this machine has no IPv6")
+pytestmark = [
+    pytest.mark.skipif(not socket.has_ipv6, reason="this machine has no IPv6"),
+    pytest.mark.full,
+]
 CLUSTER_ID = "six"
 
 

@@ -13,6 +13,8 @@ import pytest
 from millstream_server.local_cluster.process import NodeProcess
 from tests.programs import installed
 
+pytestmark = pytest.mark.full
+
 ISOLATED = ["/usr/bin/env", "unshare", "--net", "--mount", "--propagation", "private"]
 PATIENCE_S = 900
 

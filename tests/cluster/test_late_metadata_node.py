@@ -15,7 +15,7 @@ from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 TIMEOUT_S = 60.0
 

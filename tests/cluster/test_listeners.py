@@ -178,11 +178,13 @@ def test_inside_and_outside_clients_get_their_own_addresses_across_a_failover(th
     assert b"127.0.0.1" not in received
 
 
+@pytest.mark.full
 def test_the_manual_leads_to_a_first_user_who_logs_in_from_another_machine(tmp_path):
     installed("openssl", "openssl")
     run_story("first_user", str(tmp_path))
 
 
+@pytest.mark.full
 def test_the_sdk_of_the_last_release_works_through_a_named_listener(tmp_path):
     release = released.unpack_release(tmp_path, RELEASE)
     with Cluster(2, listeners="127.0.0.1:0,EXTERNAL://127.0.0.1:0", num_partitions=2) as cluster:

@@ -6,10 +6,14 @@ import signal
 from collections import defaultdict
 from pathlib import Path
 
+import pytest
+
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer
 from tests.waiting import wait_until
+
+pytestmark = pytest.mark.full
 
 
 def test_planned_restarts_warn_of_nothing_and_lines_can_be_searched(tmp_path: Path) -> None:

@@ -141,7 +141,7 @@ NEWER_COMMANDS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_a_broker_or_leader_of_0_3_0_is_reported_as_too_old(tmp_path, capfd):
     old = unpack_release(tmp_path, "deac5b1e")
 

@@ -269,6 +269,7 @@ def test_one_search_finds_the_errors_of_the_standard_library_structlog_loguru_an
     assert found == [(service, "payment failed") for service in (*SCRIPTS.values(), "search")]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("heading", SCRIPTS)
 def test_a_script_delivers_the_exception_that_stops_it(project, heading):
     command = project.follow(heading)
@@ -279,6 +280,7 @@ def test_a_script_delivers_the_exception_that_stops_it(project, heading):
     assert (last["level"], last["message"]) == ("CRITICAL", "uncaught KeyError")
 
 
+@pytest.mark.full
 def test_djangos_development_server_delivers_requests_and_exceptions(project):
     project.add(DJANGO_PROJECT)
     with project.running(project.follow("Django")) as process:
@@ -291,6 +293,7 @@ def test_djangos_development_server_delivers_requests_and_exceptions(project):
     assert_has_the_access_log(lines, "django.server")
 
 
+@pytest.mark.full
 def test_uvicorn_delivers_its_access_log_and_its_last_line(project):
     with project.running(project.follow("FastAPI and uvicorn")) as process:
         project.request_orders()
@@ -303,6 +306,7 @@ def test_uvicorn_delivers_its_access_log_and_its_last_line(project):
     assert server[-1] == f"Finished server process [{process.pid}]"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("option", ["", "--preload"])
 def test_gunicorn_with_django_delivers_every_line_of_the_master_and_the_workers(project, option):
     project.add(DJANGO_PROJECT)
@@ -328,6 +332,7 @@ def celery_command(project):
     return project.follow("Celery")
 
 
+@pytest.mark.full
 def test_celerys_prefork_processes_deliver_their_last_lines_at_shutdown(project, celery_command):
     with project.running(celery_command) as process:
         project.wait_until(lambda: project.console().count("succeeded in") == 2)
@@ -341,6 +346,7 @@ def test_celerys_prefork_processes_deliver_their_last_lines_at_shutdown(project,
     assert {line["pid"] for line in lines if line["logger"] == "orders"} <= children
 
 
+@pytest.mark.full
 def test_a_celery_process_that_is_replaced_delivers_its_last_lines(project, celery_command):
     with project.running(f"{celery_command} --max-tasks-per-child 1") as process:
         project.wait_until(lambda: "raised unexpected" in project.console())

@@ -14,6 +14,8 @@ from tests.logql.lines import MS, SECOND, START_NS, TIMES_NS, produce_lines, pus
 from tests.logql.queries import QueryGenerator
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 
+pytestmark = pytest.mark.full
+
 SEEDS = range(60)
 PARTITIONS = {"logs.a": 2, "logs.b": 1}
 

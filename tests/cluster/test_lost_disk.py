@@ -169,6 +169,7 @@ def cut_follower(quorum: Quorum, attempt: int) -> NodePlan:
     return cut
 
 
+@pytest.mark.full
 def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> None:
     # Only the leader that received the follower's acknowledgements can detect the loss. A leader
     # that was elected while the follower was down, as may happen on a busy machine, cannot.
@@ -188,6 +189,7 @@ def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> 
     assert "after" in topics(cut)
 
 
+@pytest.mark.full
 def test_two_lost_disks_are_not_replaced(quorum: Quorum) -> None:
     create(quorum, "before")
     one, two, _ = quorum.voters
@@ -200,6 +202,7 @@ def test_two_lost_disks_are_not_replaced(quorum: Quorum) -> None:
         assert not (lost.folder / "data/metadata").exists()
 
 
+@pytest.mark.full
 def test_running_voters_disk_is_not_replaced(quorum: Quorum) -> None:
     running = quorum.voters[0]
     refused = millstream(*documented_command(running))

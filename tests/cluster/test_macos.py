@@ -120,6 +120,7 @@ def has_exited(pid):
     return True
 
 
+@pytest.mark.full
 def test_a_single_node_keeps_records_and_offsets_across_a_kill(mac, tmp_path):
     with ports_in_a_row(3) as port:
         admin = f"admin.listener=127.0.0.1:{port + 2}"
@@ -136,6 +137,7 @@ def test_a_single_node_keeps_records_and_offsets_across_a_kill(mac, tmp_path):
     check_syncs(mac)
 
 
+@pytest.mark.full
 def test_three_brokers_restart_after_a_kill_and_exit_with_their_supervisor(mac, tmp_path):
     folder = tmp_path / "data"
 

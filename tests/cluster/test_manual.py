@@ -14,6 +14,7 @@ from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examp
 from tests.fakes.interfaces import ports_in_a_row
 from tests.fakes.webhook import Webhook
 from tests.programs import skip_or_fail
+from tests.suites import cases
 
 pytestmark = pytest.mark.slow
 
@@ -86,7 +87,7 @@ def pages_for_one_node() -> list[str]:
     )
 
 
-@pytest.mark.parametrize("page", pages_for_one_node())
+@pytest.mark.parametrize("page", cases(pages_for_one_node(), default=["docs/start/quickstart.md"]))
 def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
     found = [example for example in examples(ROOT / page) if is_run(example)]
     needed = {name for example in found for name in PROGRAMS.findall(example.code)}

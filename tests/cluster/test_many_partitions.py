@@ -3,12 +3,16 @@
 import resource
 from pathlib import Path
 
+import pytest
+
 from millstream import Admin, Consumer, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster, NodePlan, plan_cluster
 from millstream_server.local_cluster.plan import port_count
 from millstream_server.local_cluster.supervisor import serve_command
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster.scraping import values
+
+pytestmark = pytest.mark.full
 
 PARTITIONS = 600
 DESCRIPTORS = 200

@@ -16,6 +16,8 @@ from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.quorum_leader import agreed_leader, leader_told_by
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 _LIMIT_S = 30.0
 # A pause that nobody was meant to sit out; noticing it takes about a second.
 _NOTICED_S = 8.0

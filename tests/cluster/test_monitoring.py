@@ -45,6 +45,8 @@ from tests.fakes.webhook import Webhook
 from tests.tiered_topics import TieredTopic, archive_settings
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
 TRANSACTIONAL_TOPIC = "orders"

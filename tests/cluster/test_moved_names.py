@@ -9,6 +9,8 @@ import pytest
 
 from tests.programs import installed
 
+pytestmark = pytest.mark.full
+
 ISOLATED = ["unshare", "--net", "--mount", "--propagation", "private"]
 # Half of the time that gRPC needs by default, and many times the time that is needed here.
 PATIENCE_S = 13.0

@@ -106,6 +106,7 @@ SDKS = {
 }
 
 
+@pytest.mark.full
 def test_the_node_sdk_delivers_every_line_with_only_the_endpoint_set(endpoint_cluster):
     script = ROOT / "tests/conformance/otel_node_sdk.js"
     with subprocess.Popen([node_with("@opentelemetry/sdk-node"), script, "1500"]) as program:
@@ -118,6 +119,7 @@ def test_the_node_sdk_delivers_every_line_with_only_the_endpoint_set(endpoint_cl
     }
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("sdk", SDKS)
 def test_an_sdk_ships_bodies_of_every_kind(sdk, endpoint_cluster):
     SDKS[sdk]()
@@ -167,6 +169,7 @@ def test_any_broker_takes_large_exports_in_order():
         assert messages(read(cluster, len(lines))) == lines
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("compression", [None, grpc.Compression.Gzip])
 def test_an_export_may_have_64_mib(millstream_cluster, compression):
     lines = [f"{number:0{256 * 1024 - 64}}" for number in range(256)]

@@ -62,6 +62,7 @@ def terminal(tmp_path: Path) -> Iterator[Terminal]:
             yield terminal
 
 
+@pytest.mark.full
 def test_logs_are_kept_for_90_days(terminal: Terminal) -> None:
     for example in runnable("retention"):
         terminal.check(example)
@@ -71,17 +72,20 @@ def test_logs_are_kept_for_90_days(terminal: Terminal) -> None:
     )
 
 
+@pytest.mark.full
 def test_logs_are_archived_for_a_year(terminal: Terminal) -> None:
     for example in runnable("archive"):
         terminal.check(example)
 
 
+@pytest.mark.full
 def test_a_leaked_password_is_erased(terminal: Terminal) -> None:
     terminal.check(typed("millstream up -X log.seal.niceness=0"))
     for example in runnable("erasing"):
         terminal.check(example)
 
 
+@pytest.mark.full
 def test_a_secured_node_receives_logs_from_a_token_and_shows_them_to_a_user(
     terminal: Terminal,
 ) -> None:
@@ -91,6 +95,7 @@ def test_a_secured_node_receives_logs_from_a_token_and_shows_them_to_a_user(
     terminal.check(typed(f"{as_alice} millstream search logs.shop tea | grep 'Out of tea'"))
 
 
+@pytest.mark.full
 def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
     installed("zstd", "zstd")
     for command in (
@@ -110,6 +115,7 @@ def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
         terminal.check(replace(example, code=code.replace("/mnt/", "$PWD/")))
 
 
+@pytest.mark.full
 def test_the_settings_files_of_tls_init_connect_a_client_to_a_node(terminal: Terminal) -> None:
     for command in (
         "millstream tls init --node 1=localhost:9092 --client alice",

@@ -78,6 +78,7 @@ def test_flush_and_close_keep_to_their_time_while_the_broker_is_away(
         producer.send("away", b"late")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "use",
     [

@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.machines.network import run_story
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def test_every_procedure_of_the_page(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.replicated import TOPIC, Writer, partitions
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 @pytest.fixture

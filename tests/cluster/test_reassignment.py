@@ -83,6 +83,7 @@ def test_a_partition_moves_to_other_brokers_and_back_to_its_preferred_leader(
     assert millstream(cluster, "partition", "reassignments")["reassignments"] == []
 
 
+@pytest.mark.full
 def test_a_decommissioned_broker_is_emptied_while_records_are_written(
     cluster: LocalCluster,
 ) -> None:
@@ -104,6 +105,7 @@ def test_a_decommissioned_broker_is_emptied_while_records_are_written(
     assert elected >= 1
 
 
+@pytest.mark.full
 def test_an_empty_broker_gets_its_share_of_the_replicas(cluster: LocalCluster) -> None:
     empty = brokers(cluster)[0]
     millstream(cluster, "broker", "decommission", str(empty), "--cancel")
@@ -120,6 +122,7 @@ def test_an_empty_broker_gets_its_share_of_the_replicas(cluster: LocalCluster) -
     assert millstream(cluster, "partition", "reassign", "--balance", TOPIC) == []
 
 
+@pytest.mark.full
 def test_a_drained_broker_leads_nothing_until_it_starts_again(cluster: LocalCluster) -> None:
     drained = brokers(cluster)[1]
     name = cluster.node_by_id(drained).name
@@ -137,6 +140,7 @@ def test_a_drained_broker_leads_nothing_until_it_starts_again(cluster: LocalClus
     check_nothing_lost(cluster, writer)
 
 
+@pytest.mark.full
 def test_a_throttled_move_takes_its_time_and_ends(cluster: LocalCluster) -> None:
     bytes_per_s, size = 2_000_000, 9_000_000
     servers = cluster.bootstrap_servers
@@ -163,6 +167,7 @@ def test_a_throttled_move_takes_its_time_and_ends(cluster: LocalCluster) -> None
         admin.alter_partition_reassignments({}, throttle_bytes_per_s=0)
 
 
+@pytest.mark.full
 def test_an_unclean_election_is_refused_while_there_is_a_leader(cluster: LocalCluster) -> None:
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         with pytest.raises(Exception, match="is already the leader") as caught:

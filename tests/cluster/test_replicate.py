@@ -23,6 +23,8 @@ from tests.compatibility.release import stored_by, unpack
 from tests.compatibility.stored import GROUP, read_topic
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 RELEASE = "27fb9a8"
 COMMAND = (sys.executable, "-m", "millstream_server.cli")
 SETTINGS = {"log_retention_ms": -1, "broker_session_timeout_ms": 20_000}

@@ -40,6 +40,7 @@ def name_of(cluster: LocalCluster, node_id: int | None) -> str:
     return cluster.node_by_id(node_id).name
 
 
+@pytest.mark.full
 def test_a_follower_that_stops_falls_out_of_sync_and_comes_back(cluster: LocalCluster) -> None:
     wait_in_sync(cluster)
     leader = name_of(cluster, partitions(cluster)[0].leader_id)

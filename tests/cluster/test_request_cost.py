@@ -24,6 +24,7 @@ async def test_three_brokers_stay_below_the_call_ceiling_for_a_single_record() -
     )
 
 
+@pytest.mark.full
 async def test_the_call_ceiling_holds_with_a_token_and_1000_acls_and_quotas(tmp_path) -> None:
     settings, admin_token = secure_settings(tmp_path)
     with counted_brokers(CHECKOUT, settings, admin_token) as brokers:

@@ -22,7 +22,7 @@ from tests.sealing import SEAL_AT_ONCE
 from tests.security.secured import secure_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 TOPICS = [
     NewTopic("logs", 1, 3, {"local.retention.bytes": "0"}),
     NewTopic("transfers", 2, 3),

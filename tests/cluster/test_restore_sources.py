@@ -90,6 +90,7 @@ def wait_until_restored(native) -> None:
     wait_until(lambda: "RESTOR" not in health(native), lambda: health(native), 0.1)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("has_archive", [True, False], ids=["archive", "disk"])
 def test_a_stalled_restore_serves_the_backup_and_finishes_from_a_later_point(
     backups, tmp_path, has_archive
@@ -145,6 +146,7 @@ def test_a_tiered_topic_is_restored_across_records_that_no_backup_saw(original, 
         assert [(record.offset, record.value) for record in read] == [(0, b"trimmed"), (6, b"kept")]
 
 
+@pytest.mark.full
 def test_an_erasure_finds_the_records_of_a_deleted_topic_in_the_continuous_backup(original, capfd):
     servers, topic = original.bootstrap, original.topic(configs=UNMERGED)
     write_varied_log(servers, topic)

@@ -50,6 +50,7 @@ def run(capsys):
     return run_command
 
 
+@pytest.mark.full
 def test_a_controller_without_the_setting_imports_a_brokers_backup(backup, new_node, run, tmp_path):
     moved = tmp_path / "moved"
     (tmp_path / "archive").mkdir()
@@ -85,6 +86,7 @@ def test_a_cluster_that_was_used_before_its_restore_reports_that(backup, new_nod
     assert "remove restore.from (exit 1)" in run(controller, "restore status")
 
 
+@pytest.mark.full
 def test_the_old_backup_is_needed_until_the_cluster_has_its_own(backup, new_node, run, tmp_path):
     node = new_node(1, restore_from=backup.as_uri())
     node.start()

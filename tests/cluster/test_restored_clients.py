@@ -10,7 +10,7 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.restored import command, committed_values
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 OLD, LOST, NEW = ([b"%b-%d" % (kind, n) for n in range(5)] for kind in (b"old", b"lost", b"new"))
 # The restored log grows beyond the consumers' positions before they can fetch from it.
 NEW += [b"beyond"]

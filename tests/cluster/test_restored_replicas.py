@@ -11,7 +11,7 @@ from tests.cluster.restored import command, committed_values, wait_until_restore
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 TOPICS = [
     NewTopic("events", 1, 2, {"segment.bytes": "1048576", "min.insync.replicas": "1"}),
     NewTopic("logs", 1, 3),

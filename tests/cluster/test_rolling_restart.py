@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.rolling_restart import roll
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def test_no_write_is_refused_or_lost_while_every_process_is_restarted(tmp_path: Path) -> None:

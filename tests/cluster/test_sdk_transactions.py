@@ -104,6 +104,7 @@ def test_transactions_and_fencing_survive_the_loss_of_the_coordinator(
         assert found == [b"before", b"between", b"during", b"successor"]
 
 
+@pytest.mark.full
 def test_each_record_is_copied_exactly_once_through_kills(cluster: LocalCluster) -> None:
     servers = cluster.bootstrap_servers
     workers: dict[str, subprocess.Popen[bytes]] = {}

@@ -60,6 +60,7 @@ def records(node, native):
     return records
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "commit", ["f6c3630", "27fb9a8", "deac5b1e"], ids=["0.1.0", "0.2.0", "0.3.0"]
 )
@@ -78,6 +79,7 @@ def test_lookups_by_time_find_the_exact_record(node, native, records):
     assert (newest.offset, newest.timestamp) == (records[-1].offset, records[-1].timestamp_ms)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("compression", ["none", "zstd"])
 def test_batches_near_the_size_limit_reach_clients_of_both_protocols(
     node, native, tmp_path, compression

@@ -32,6 +32,7 @@ def cluster(tmp_path_factory):
         cluster.kill_all()
 
 
+@pytest.mark.full
 def test_a_follower_that_was_down_during_transactions_catches_up_and_leads(cluster, tmp_path):
     with (
         closing(Topic(cluster, 3)) as topic,
@@ -67,6 +68,7 @@ def test_a_follower_that_was_down_during_transactions_catches_up_and_leads(clust
             assert [record.value.decode() for record in records] == values
 
 
+@pytest.mark.full
 def test_a_new_replica_detects_retries_and_lets_clients_continue(cluster):
     keys = {"bootstrap_servers": cluster.bootstrap_servers}
     with (
@@ -112,6 +114,7 @@ def test_a_corrupt_parquet_file_is_repaired_from_another_replica(cluster):
         assert topic.values() == values
 
 
+@pytest.mark.full
 def test_a_corrupt_sole_replica_leads_after_a_truncation_that_consumers_detect(cluster):
     keys = {"bootstrap_servers": cluster.bootstrap_servers}
     with (
@@ -138,6 +141,7 @@ def test_a_corrupt_sole_replica_leads_after_a_truncation_that_consumers_detect(c
             read(consumer, 1)
 
 
+@pytest.mark.full
 def test_a_sole_replica_loses_nothing_if_its_files_are_restored(cluster, tmp_path):
     with closing(Topic(cluster, 1)) as topic:
         with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:

@@ -12,7 +12,7 @@ from tests.cluster.test_search_failover import PARTITIONS, check_tail, kill
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def check_search(writer: Writer, servers: str) -> int:

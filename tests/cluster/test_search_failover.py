@@ -90,6 +90,7 @@ def test_a_search_returns_every_hit_once_and_in_order(cluster: LocalCluster, vic
         assert serving(cluster, found) != before
 
 
+@pytest.mark.full
 def test_patterns_count_every_line_once_if_a_leader_is_killed(cluster: LocalCluster) -> None:
     victims = [cluster.node_by_id(partitions(cluster)[0].leader_id or 0).name]
     found = search_patterns(
@@ -101,6 +102,7 @@ def test_patterns_count_every_line_once_if_a_leader_is_killed(cluster: LocalClus
     assert [pattern.count for pattern in found] == [STORED]
 
 
+@pytest.mark.full
 def test_fields_count_every_line_once_if_a_leader_is_killed(cluster: LocalCluster) -> None:
     victims = [cluster.node_by_id(partitions(cluster)[0].leader_id or 0).name]
     [messages] = search_fields(
@@ -131,6 +133,7 @@ def check_tail(
     assert sorted(hits) == sorted(written.items())
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("victim", ["remote leader", "serving broker", "every node"])
 def test_a_tail_returns_every_hit_once(cluster: LocalCluster, victim: str) -> None:
     writer, servers = Writer(cluster, pause_s=0.02), cluster.bootstrap_servers

@@ -136,6 +136,7 @@ def test_mistakes_get_clear_errors(user):
     assert "only the last line" in user.ship("none.log", code=2)
 
 
+@pytest.mark.full
 def test_a_second_shipper_takes_over_after_an_outage_a_rotation_and_a_kill(user, own_node):
     user.node = own_node
     user.run("topic", "create", user.topic)

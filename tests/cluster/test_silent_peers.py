@@ -18,6 +18,8 @@ from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_server.runtime.network.channels import OPTIONS
 from tests.cluster.machines.network import run_story
 
+pytestmark = pytest.mark.full
+
 _SERVER = """
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -14,7 +14,7 @@ from tests.sql.archives import line
 from tests.sql.recipes import query_with_duckdb
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 @pytest.fixture

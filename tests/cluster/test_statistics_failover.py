@@ -18,7 +18,7 @@ from tests.cluster.test_search_failover import _every_broker_leads, serving  # n
 from tests.fakes.statistics_reference import SQL, access_lines, check_against_duckdb
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 TOPICS = [TOPIC, "unsealed"]
 LINES = 6000

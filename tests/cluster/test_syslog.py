@@ -81,6 +81,7 @@ def test_every_format_of_dockers_driver_yields_the_service_and_the_level(node):
     assert len(stored(node.address, "service=shop level=error message=failed", 3)) == 3
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("transport", ["tcp", "tls"])
 def test_a_fast_sender_that_closes_at_once_loses_nothing(node, transport):
     messages = numbered(f"fast{transport}", 3_000, padding=500)
@@ -95,6 +96,7 @@ def test_an_oversized_message_is_reported_and_the_next_is_stored(node):
     node.wait_for_log("a message exceeds")
 
 
+@pytest.mark.full
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports a socket's drops")
 def test_every_datagram_of_a_flood_is_stored_or_counted(node):
     before = node.metric("dropped_messages_total")
@@ -147,6 +149,7 @@ def test_a_renewed_certificate_is_used(node):
     wait_until(lambda: serial_number() != before, pause_s=0.2)
 
 
+@pytest.mark.full
 def test_tcp_and_udp_messages_survive_the_failure_of_their_leader(tmp_path):
     with ExitStack() as stack:
         reserved = stack.enter_context(ReservedPorts())

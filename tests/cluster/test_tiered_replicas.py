@@ -50,6 +50,7 @@ def wait_until_evicted(topic):
     return end
 
 
+@pytest.mark.full
 def test_a_replaced_broker_replicates_the_local_part_and_serves_the_whole_log(cluster, tmp_path):
     with (
         closing(Topic(cluster, 3, EVICTING)) as topic,
@@ -86,6 +87,7 @@ def test_a_replaced_broker_replicates_the_local_part_and_serves_the_whole_log(cl
             assert [record.value.decode() for record in records] == values
 
 
+@pytest.mark.full
 def test_a_reassigned_replica_without_local_records_lets_clients_continue(cluster):
     keys = {"bootstrap_servers": cluster.bootstrap_servers}
     with (

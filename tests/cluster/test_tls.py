@@ -91,6 +91,7 @@ def test_clients_produce_consume_and_commit_on_replicated_partitions(target: Quo
     assert len(topic.partitions[0].in_sync_replica_ids) == BROKERS
 
 
+@pytest.mark.full
 def test_the_command_line_works_and_tells_the_quorum(target: QuorumTarget, tmp_path: Path) -> None:
     properties = tmp_path / "client.properties"
     lines = [f"{key}={value}" for key, value in target.client_properties().items()]
@@ -244,6 +245,7 @@ def test_no_key_is_logged_and_the_certificates_end_is_measured(target: QuorumTar
         assert "millstream_certificate_expiry_timestamp_seconds" in target.metrics(node)
 
 
+@pytest.mark.full
 def test_a_node_with_a_wrong_certificate_does_not_start(
     target: QuorumTarget, authority: Authority, tmp_path: Path
 ) -> None:
@@ -279,6 +281,7 @@ def expiry(target: QuorumTarget, node: NodePlan) -> str:
     return str(line)
 
 
+@pytest.mark.full
 def test_certificates_of_another_authority_are_taken_into_use_while_the_cluster_runs(
     target: QuorumTarget, authority: Authority, tmp_path: Path
 ) -> None:
@@ -299,6 +302,7 @@ def test_certificates_of_another_authority_are_taken_into_use_while_the_cluster_
     produce_and_consume(target, [b"%d" % n for n in range(100)], "renewed")
 
 
+@pytest.mark.full
 def test_the_quorum_elects_after_kill_9_of_its_leader_and_goes_on(target: QuorumTarget) -> None:
     killed = target.leader()
     create_topic(target, "topic-of-survivors")

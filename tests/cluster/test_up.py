@@ -24,6 +24,7 @@ def test_it_announces_itself_without_a_known_admin_port(tmp_path, admin_listener
     assert up.returncode == 0
 
 
+@pytest.mark.full
 def test_the_sample_history_is_stored_before_a_search_is_suggested(tmp_path):
     command = [sys.executable, "-m", "millstream_server.cli", "up", "--sample"]
     command += ["--data", str(tmp_path), "-X", "listeners=127.0.0.1:0", "-X", "admin.listener="]

@@ -11,9 +11,13 @@ import time
 from contextlib import ExitStack, suppress
 from urllib.request import urlopen
 
+import pytest
+
 from millstream_server.local_cluster import NodeProcess, ReservedPorts
 from tests.fakes.interfaces import ports_in_a_row
 from tests.programs import installed
+
+pytestmark = pytest.mark.full
 
 PATIENCE_S = 120
 NODES = {"metadata 1", "metadata 2", "metadata 3", "broker 4", "coordinator 5", "coordinator 6"}

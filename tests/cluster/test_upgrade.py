@@ -6,6 +6,8 @@ import uuid
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.plan import NodePlan, plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import LocalCluster
@@ -13,6 +15,8 @@ from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
 from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, wait_in_sync
 from tests.waiting import wait_until
+
+pytestmark = pytest.mark.full
 
 # Version 0.1.0.
 RELEASE = "f6c3630"

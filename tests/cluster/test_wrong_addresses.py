@@ -11,7 +11,7 @@ from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ from tests.waiting import wait_until
 RELEASE = "27fb9a8"
 NEW = Path(__file__).resolve().parents[2]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 def switch(cluster: LocalCluster, source: Path, *nodes: NodePlan) -> None:

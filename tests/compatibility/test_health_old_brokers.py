@@ -12,7 +12,7 @@ from millstream_server.local_cluster.supervisor import format_folders
 from tests.cluster.released import command, run_version, unpack_release
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 @pytest.mark.parametrize("commit", ["27fb9a8", "deac5b1e"], ids=["0.2.0", "0.3.0"])

@@ -14,7 +14,7 @@ from tests.cluster.shell import curl, refused_curl
 from tests.compatibility.test_feature_gate import NEW, RELEASE
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 TOO_OLD = "runs a version that does not support this call"
 
 

@@ -28,7 +28,9 @@ from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_outcomes, check_transactions
 from tests.compatibility.surface import describe, missing
+from tests.suites import cases
 
+WITH_BACKUPS = [name for name in NAMES if "has_backups" in stored_by(name)]
 CENTURY_MS = 100 * 365 * 86_400_000
 # The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.
 PICKLED = (
@@ -110,8 +112,8 @@ def test_every_public_class_can_be_pickled_by_its_name() -> None:
             assert pickle.loads(pickle.dumps(public)) is public
 
 
-@pytest.mark.parametrize("name", NAMES)
-@pytest.mark.parametrize("killed", [False, True], ids=["stopped", "killed"])
+@pytest.mark.parametrize("name", cases(NAMES, default=RELEASES))
+@pytest.mark.parametrize("killed", cases([False, True], default=[True]), ids=["stopped", "killed"])
 def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
     if killed:  # every log is then scanned from its recovery point
@@ -172,7 +174,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         node.stop()
 
 
-@pytest.mark.parametrize("name", [name for name in NAMES if "has_backups" in stored_by(name)])
+@pytest.mark.parametrize("name", cases(WITH_BACKUPS, default=["efb2eb7"]))
 def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
     unpack(name, tmp_path / "original")
     stored, url = stored_by(name), (tmp_path / "original" / "archive").as_uri()
@@ -193,7 +195,7 @@ def test_a_stored_backup_is_restored_whole(name: str, tmp_path: Path) -> None:
         node.stop()
 
 
-@pytest.mark.parametrize("name", RELEASES)
+@pytest.mark.parametrize("name", cases(RELEASES, default=["deac5b1"]))
 def test_the_data_of_a_release_can_be_sealed_and_read_back_whole(name: str, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
     stored = stored_by(name)

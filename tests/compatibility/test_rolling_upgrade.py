@@ -19,7 +19,7 @@ SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
 # The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
 RELEASES = {"0.2.0": "27fb9a8", "0.3.0": "deac5b1e", "0.4.0": "efb2eb77"}
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 class Versions:

@@ -6,8 +6,12 @@ Install it with ``go install github.com/summerwind/h2spec/cmd/h2spec@latest``.
 import asyncio
 import re
 
+import pytest
+
 from tests.conformance.grpc_peers import peers
 from tests.programs import installed
+
+pytestmark = pytest.mark.full
 
 # These cases send a request that is not a gRPC call, and expect the server to keep reading it. Our
 # server rejects it immediately with HTTP status 405, and has discarded the stream when the rest

@@ -32,6 +32,8 @@ from tests.conformance.interop import CASES, service
 from tests.fakes.certificate_authority import Authority
 from tests.programs import skip_or_fail
 
+pytestmark = pytest.mark.full
+
 # Many calls on one connection, and many calls that each open a connection.
 SOAKS = ("rpc_soak", "channel_soak")
 _ADDRESS = b"interop server listening on "

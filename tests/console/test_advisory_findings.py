@@ -7,6 +7,8 @@ from millstream import Admin, Producer
 from millstream.testing import Cluster
 from tests.console.pages import rows, visit
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

@@ -125,6 +125,7 @@ def test_the_incident_of_the_sample_logs_is_solved_in_four_clicks(page, cluster)
     expect(open_dialog(page, "Whole trace")).to_contain_text("POST /checkout 502")
 
 
+@pytest.mark.full
 def test_the_sidebar_counts_all_hits_and_a_click_filters_or_excludes(page):
     open_web(page)
     expect(values(page, "service")).to_have_text([f"{MARKUP} 3"])
@@ -141,6 +142,7 @@ def test_the_sidebar_counts_all_hits_and_a_click_filters_or_excludes(page):
     expect(values(page, "path")).to_have_text(["/pay 60"])
 
 
+@pytest.mark.full
 def test_columns_wrapping_and_order_survive_a_reload(page):
     open_web(page)
     for name in (
@@ -168,6 +170,7 @@ def test_columns_wrapping_and_order_survive_a_reload(page):
     wait_until(lambda: messages(page).first.evaluate(is_clipped))
 
 
+@pytest.mark.full
 def test_new_patterns_come_first_and_a_click_shows_exactly_their_lines(page):
     open_web(page, tab="patterns", q="disk OR path=/pay")
     patterns = rows(page, "patterns")
@@ -192,6 +195,7 @@ def test_new_patterns_come_first_and_a_click_shows_exactly_their_lines(page):
     ).to_be_visible()
 
 
+@pytest.mark.full
 def test_a_table_shows_a_statistic_by_a_field_and_leads_to_the_lines(page):
     open_web(page)
     button(page, "Chart duration_ms").click()
@@ -213,6 +217,7 @@ def test_a_table_shows_a_statistic_by_a_field_and_leads_to_the_lines(page):
     expect_hits(page, 3)
 
 
+@pytest.mark.full
 def test_a_click_on_a_bar_shows_the_lines_of_its_group_and_time(page):
     open_web(page)
     button(page, "Chart path").click()
@@ -224,6 +229,7 @@ def test_a_click_on_a_bar_shows_the_lines_of_its_group_and_time(page):
     expect_hits(page, 4)
 
 
+@pytest.mark.full
 def test_a_chart_says_that_it_is_cut_approximate_or_invalid(page):
     open_web(page, tab="chart", by="path", stat="p95(blocks)", top="1", **{"as": "table"})
     expect(rows(page, "groups")).to_contain_text(["≈"])
@@ -242,11 +248,13 @@ def expect_partial_download(page, tab, omission):
     expect(page.locator(".toast")).to_contain_text(omission)
 
 
+@pytest.mark.full
 def test_the_download_of_a_cut_chart_says_so(page):
     open_web(page, tab="chart", by="path", top="2")
     expect_partial_download(page, "chart", "top 2 of 3")
 
 
+@pytest.mark.full
 def test_the_download_of_an_incomplete_pattern_list_says_so(page):
     response = pb.ListPatternsResponse(
         progress={"failures": [{"topic": "web", "message": "it has no leader"}]},
@@ -258,6 +266,7 @@ def test_the_download_of_an_incomplete_pattern_list_says_so(page):
     expect_partial_download(page, "patterns", omission)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("form", ["patterns", "table", "graph"])
 def test_a_row_leads_to_exactly_its_lines_while_a_relative_range_moves(page, cluster, form):
     tab, table = ("patterns", "patterns") if form == "patterns" else ("chart", "groups")
@@ -274,6 +283,7 @@ def test_a_row_leads_to_exactly_its_lines_while_a_relative_range_moves(page, clu
     expect(field(page, "Time range")).to_have_value("1h")
 
 
+@pytest.mark.full
 def test_refreshing_the_sidebar_includes_the_lines_since_the_search(page, cluster):
     fields = pb.ListFieldsResponse(progress={}, list={"total_lines": 1})
     page.route(f"{CALLS}ListFields", lambda route: respond(route, fields), times=1)
@@ -288,6 +298,7 @@ def test_refreshing_the_sidebar_includes_the_lines_since_the_search(page, cluste
     expect(sidebar(page)).to_contain_text("3 lines")
 
 
+@pytest.mark.full
 def test_graphs_of_all_time_include_old_lines_that_were_imported_later(page, cluster):
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         admin.create_topics([NewTopic("imported", 1)])
@@ -302,6 +313,7 @@ def test_graphs_of_all_time_include_old_lines_that_were_imported_later(page, clu
     expect(heading(page, "Lines per 2 h")).to_be_visible()
 
 
+@pytest.mark.full
 def test_failed_and_incomplete_scans_are_reported_and_can_be_repeated(page):
     progress = {"failures": [{"topic": "web", "partition": 1, "message": "it has no leader"}]}
     fields = pb.ListFieldsResponse(progress=progress, list={"provisional": True, "total_lines": 7})
@@ -320,6 +332,7 @@ def test_failed_and_incomplete_scans_are_reported_and_can_be_repeated(page):
     expect(rows(page, "patterns")).to_have_count(2)
 
 
+@pytest.mark.full
 def test_fields_are_read_last_and_give_way_to_a_tab(page):
     calls = []
     page.on("request", lambda request: calls.extend(request.url.split("SearchService/")[1:]))
@@ -339,6 +352,7 @@ def test_fields_are_read_last_and_give_way_to_a_tab(page):
     assert calls == ["Search", "Search", "ListFields", "ListPatterns"]
 
 
+@pytest.mark.full
 def test_names_and_rare_values_are_completed_from_lines_that_are_not_shown(page):
     open_web(page, q="disk")
     query = field(page, "Query")
@@ -350,6 +364,7 @@ def test_names_and_rare_values_are_completed_from_lines_that_are_not_shown(page)
     expect(messages(page)).to_contain_text(["Served request 299"])
 
 
+@pytest.mark.full
 def test_a_search_is_saved_with_its_view_and_can_be_replaced_and_deleted(page):
     open_web(page, tab="chart", by="path")
     for query, action in (("disk", "Save"), ("duration_ms>10", "Replace")):
@@ -366,6 +381,7 @@ def test_a_search_is_saved_with_its_view_and_can_be_replaced_and_deleted(page):
     expect(dialog).to_contain_text("There are no saved searches")
 
 
+@pytest.mark.full
 def test_on_a_phone_the_lines_get_most_of_the_screen_and_topics_are_not_clipped(page):
     page.set_viewport_size(PHONE)
     open_web(page)

@@ -10,6 +10,8 @@ from tests.console.pages import PHONE, button, field, sign_in
 from tests.fakes.webhook import Webhook
 from tests.security.secured import secured_cluster
 
+pytestmark = pytest.mark.full
+
 TOPIC = "logs.a-service-with-a-name-that-is-wider-than-a-phone"
 GROUP = "a-group-with-a-name-that-is-wider-than-a-phone"
 RULE = "a-rule-with-a-name-that-is-wider-than-a-phone"

@@ -5,6 +5,8 @@ import json
 import subprocess
 import tomllib
 
+import pytest
+
 from millstream_server.logs.line.fields import NESTED
 from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.levels import LEVELS
@@ -32,5 +34,6 @@ def test_the_console_has_the_colour_codes_field_names_and_levels_of_the_broker()
     assert copy == json.loads(json.dumps(tables))
 
 
+@pytest.mark.full
 def test_the_unit_tests_of_the_console_pass(node_modules):
     subprocess.run(["make", "-C", SOURCE, "test"], check=True)

@@ -19,6 +19,8 @@ from tests.cluster.manual import ROOT, examples
 from tests.console.pages import messages
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 TIMEOUT_S = 120
 CLI = ("-m", "millstream_server.cli")
 HANDLER = """

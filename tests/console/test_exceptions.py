@@ -24,6 +24,8 @@ from tests.console.pages import (
     visit,
 )
 
+pytestmark = pytest.mark.full
+
 APPLICATION = """
 import contextlib, http.client, logging, socket, sys, threading
 import fastapi, uvicorn

@@ -10,6 +10,8 @@ from millstream import Producer, search
 from millstream.testing import Cluster
 from tests.console.pages import button, heading, lines, link, messages, numbered, open_dialog, visit
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def cluster():

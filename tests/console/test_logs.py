@@ -92,6 +92,7 @@ def expand(page, message):
     expect(line).to_have_attribute("aria-expanded", "true")
 
 
+@pytest.mark.full
 def test_the_first_page_shows_the_lines_of_all_topics(page):
     page.goto("/")
     expect(lines(page).first).to_be_visible()
@@ -111,6 +112,7 @@ def test_a_query_narrows_the_lines_and_back_restores_them_newest_first(page):
     expect(field(page, "Query")).to_have_value("")
 
 
+@pytest.mark.full
 def test_a_syntax_error_is_explained_and_a_query_without_hits_can_be_cleared(page):
     open_story(page)
     search(page, "level>=error (cart")
@@ -123,6 +125,7 @@ def test_a_syntax_error_is_explained_and_a_query_without_hits_can_be_cleared(pag
     expect(messages(page)).to_have_text(NEWEST_FIRST)
 
 
+@pytest.mark.full
 def test_topics_fields_and_values_are_completed(page):
     visit(page, "logs", topics="logs.payments")
     expect(lines(page)).to_have_count(2)
@@ -144,6 +147,7 @@ def test_topics_fields_and_values_are_completed(page):
     expect(messages(page)).to_have_text(starting("cart closed", "cart opened"))
 
 
+@pytest.mark.full
 def test_the_histogram_counts_hits_by_level(page):
     open_story(page)
     histogram = page.get_by_role("region", name="Hits over time")
@@ -152,6 +156,7 @@ def test_the_histogram_counts_hits_by_level(page):
     expect(messages(page)).to_have_text(starting("checkout failed", "charge timed out"))
 
 
+@pytest.mark.full
 def test_dragging_across_the_histogram_narrows_the_time_range(page):
     visit(page, "logs", topics="bulk", since="all")
     histogram = page.get_by_role("region", name="Hits over time")
@@ -169,6 +174,7 @@ def test_dragging_across_the_histogram_narrows_the_time_range(page):
     assert 7 < hits < newest < BULK_LINES - 7
 
 
+@pytest.mark.full
 def test_scrolling_loads_every_line_once(page):
     visit(page, "logs", topics="bulk")
     expect(page.get_by_text("The newest 200 hits are loaded.")).to_be_visible()
@@ -206,6 +212,7 @@ def test_a_live_tail_adds_matching_lines_until_it_is_paused(page, producer):
     expect(messages(page)).to_have_text(numbered(3, 2, 1, 0))
 
 
+@pytest.mark.full
 def test_an_expanded_line_shows_its_fields_key_headers_and_traceback(page):
     open_story(page)
     expand(page, "charge timed out")
@@ -222,6 +229,7 @@ def test_an_expanded_line_shows_its_fields_key_headers_and_traceback(page):
     assert page.locator("h3:text-is('Traceback') + pre").inner_text() == TRACEBACK
 
 
+@pytest.mark.full
 def test_a_value_is_shown_as_json_text_and_hex(page):
     open_story(page)
     expand(page, "cart closed")
@@ -236,6 +244,7 @@ def test_a_value_is_shown_as_json_text_and_hex(page):
     expect(value).to_contain_text(f"00000000 {text.encode()[:16].hex(' ')}")
 
 
+@pytest.mark.full
 def test_a_value_of_a_line_can_be_required_or_excluded(page):
     open_story(page)
     expand(page, "checkout failed")
@@ -247,6 +256,7 @@ def test_a_value_of_a_line_can_be_required_or_excluded(page):
     expect(messages(page)).to_have_text(starting("cart closed", "cart opened"))
 
 
+@pytest.mark.full
 def test_surrounding_lines_are_the_neighbours_in_the_partition(page):
     visit(page, "logs", topics="bulk", q='"line 300"')
     expand(page, "line 300")
@@ -258,6 +268,7 @@ def test_surrounding_lines_are_the_neighbours_in_the_partition(page):
     expect(messages(dialog)).to_have_text(numbered(*range(150, 376, 3)))
 
 
+@pytest.mark.full
 def test_the_whole_trace_has_the_lines_of_all_services(page):
     visit(page, "logs", topics="logs.shop")
     expand(page, "checkout failed")
@@ -269,6 +280,7 @@ def test_the_whole_trace_has_the_lines_of_all_services(page):
     expect(page).not_to_have_url(re.compile("trace="))
 
 
+@pytest.mark.full
 def test_a_search_can_be_stopped_and_continued(page):
     held = []
     page.route(SEARCH, lambda route: held.append(route))
@@ -290,6 +302,7 @@ def download(page):
     return [json.loads(line) for line in saved.value.path().read_text().splitlines()]
 
 
+@pytest.mark.full
 def test_a_download_has_all_hits_and_not_only_the_loaded_ones(page):
     visit(page, "logs", topics="bulk")
     numbers = [int(record["value"].removeprefix("line ")) for record in download(page)]
@@ -297,6 +310,7 @@ def test_a_download_has_all_hits_and_not_only_the_loaded_ones(page):
     assert numbers == sorted(numbers, key=lambda number: number // 7)
 
 
+@pytest.mark.full
 def test_the_copied_command_prints_the_same_records_as_the_download(page):
     open_story(page, q='level>=error NOT "it\'s $HOME"')
     records = download(page)
@@ -304,6 +318,7 @@ def test_the_copied_command_prints_the_same_records_as_the_download(page):
     assert run_copied_command(page) == records
 
 
+@pytest.mark.full
 def test_a_reload_and_a_copied_link_restore_the_search_and_the_open_line(page):
     def expect_restored(tab):
         expect(field(tab, "Topics")).to_have_value("logs.*")
@@ -326,6 +341,7 @@ def test_a_reload_and_a_copied_link_restore_the_search_and_the_open_line(page):
     expect_restored(tab)
 
 
+@pytest.mark.full
 def test_logs_can_be_searched_and_read_with_the_keyboard_alone(page):
     open_story(page)
     expect(lines(page)).to_have_count(6)
@@ -352,6 +368,7 @@ def test_logs_can_be_searched_and_read_with_the_keyboard_alone(page):
     expect(heading(page, "Topics")).to_be_visible()
 
 
+@pytest.mark.full
 def test_markup_control_characters_and_invalid_utf8_in_records_are_shown_as_text(page):
     def expect_only_text():
         expect(page.get_by_role("main").locator("img, script")).to_have_count(0)

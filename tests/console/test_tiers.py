@@ -8,6 +8,8 @@ from millstream.testing import Cluster
 from tests.console.pages import definition, field, open_dialog, rows, visit
 from tests.tiered_topics import RECORDS, TieredTopic, archive_settings
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

@@ -14,6 +14,7 @@ from tests.kafka.relay import Relay
 from tests.kafka.single_node import single_node
 from tests.kafka.table import clients_of
 from tests.sealing import SEAL_AT_ONCE
+from tests.suites import cases
 
 _CONFIG = {
     "offsets.topic.num.partitions": 2,
@@ -26,7 +27,9 @@ _CONFIG = {
 
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        metafunc.parametrize("kind", clients_of(metafunc.function), ids=lambda one: one.__name__)
+        clients = clients_of(metafunc.function)
+        kinds = cases(clients, default=clients[:1])
+        metafunc.parametrize("kind", kinds, ids=lambda one: one.__name__)
 
 
 @pytest.fixture(scope="module")

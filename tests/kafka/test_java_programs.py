@@ -15,6 +15,8 @@ from tests.kafka.jvm import java
 from tests.kafka.native import new_name
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def tools(native, tmp_path):

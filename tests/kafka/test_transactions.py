@@ -38,6 +38,7 @@ def open_transaction(native, topic):
     return producer
 
 
+@pytest.mark.full
 def test_the_tool_lists_each_id_of_both_coordinators_once(tool, native):
     coordinators = {}
     while len(set(coordinators.values())) < 2:
@@ -52,6 +53,7 @@ def test_the_tool_lists_each_id_of_both_coordinators_once(tool, native):
     assert described["CurrentTransactionStartTimeMs"] == "None"
 
 
+@pytest.mark.full
 def test_the_tool_describes_and_aborts_an_open_transaction(tool, native):
     topic = native.topic()
     native.produce(topic, [Record(None, b"plain")] * 5)
@@ -70,6 +72,7 @@ def test_the_tool_describes_and_aborts_an_open_transaction(tool, native):
     assert [one.value for one in native.consume(topic)] == [b"plain"] * 5
 
 
+@pytest.mark.full
 def test_the_tool_terminates_a_transaction_by_its_id(tool, native):
     topic = native.topic()
     producer = open_transaction(native, topic)

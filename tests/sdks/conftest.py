@@ -27,6 +27,7 @@ from tests.sdks.relay import Relay
 from tests.sdks.restores import empty_the_cluster, restore_a_backup
 from tests.sdks.table import table
 from tests.sealing import SEAL_AT_ONCE
+from tests.suites import cases
 
 _SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 
@@ -46,7 +47,7 @@ def pytest_terminal_summary(terminalreporter):
         terminalreporter.write(f"\n{table(outcomes)}\n")
 
 
-@pytest.fixture(params=LANGUAGES)
+@pytest.fixture(params=cases(LANGUAGES, default=["python"]))
 def language(request):
     if reason := missing(request.param):
         skip_or_fail(reason)

@@ -14,8 +14,8 @@ from tests.sdks.languages import LANGUAGES
 from tests.security.secured import acl, secured_cluster
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True),
+    pytest.mark.full,
 ]
 PASSWORD = " pä:ss with spaces "
 

@@ -4,6 +4,8 @@ import pytest
 
 from tests.sdks.languages import LANGUAGES, build, make
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)

@@ -25,7 +25,7 @@ def copy_sources(target, *folders):
         shutil.copy(ROOT / name, target / name)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 # The first steps in Python are in the manual, which tests/cluster/test_manual.py runs.
 @pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
 def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_path):
@@ -50,7 +50,7 @@ def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_pa
     assert printed.endswith(expected)
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize("language", ["java"], indirect=True)
 def test_the_examples_send_lines_and_read_them_in_a_group(language, millstream_cluster):
     sdk = build(language, "driver").parents[1]

@@ -279,6 +279,7 @@ def test_leaves_its_group_and_reports_why_when_it_does_not_poll(stage, relay):
     assert values(driver.read(1)) == numbers(1)
 
 
+@pytest.mark.full
 def test_shares_a_topic_with_members_in_all_other_languages(stage, language):
     others = [one for one in LANGUAGES if one != language and not missing(one)] or [language]
     partitions = 2 * (len(others) + 1)
@@ -376,6 +377,7 @@ def test_uses_mutual_tls_and_rejects_an_unknown_ca(language, tls_node, tls_drive
 
 
 # Each class limits the life of its fixture, so that the next test can use the same drivers.
+@pytest.mark.full
 class TestRestoredCluster:
     def test_recovers_or_reports_the_cause_after_a_restore_from_a_backup(self, language, restored):
         clients, admin = restored
@@ -394,6 +396,7 @@ class TestRestoredCluster:
         assert values(alone.read(12)) == expected
 
 
+@pytest.mark.full
 class TestEmptiedCluster:
     def test_continues_when_the_cluster_starts_again_without_its_data(self, language, emptied):
         clients, _ = emptied
@@ -421,6 +424,7 @@ def test_loses_and_duplicates_nothing_when_a_leader_is_killed(cluster_stage, clu
         assert values(its_own) == numbers(number, 1_800, 3)
 
 
+@pytest.mark.full
 def test_stays_in_its_group_when_the_coordinator_is_killed(cluster_stage, cluster):
     topic = cluster_stage.topic()
     driver = cluster_stage.driver().producer().consumer(topic, group_id=topic)
@@ -436,6 +440,7 @@ def test_stays_in_its_group_when_the_coordinator_is_killed(cluster_stage, cluste
     assert [one.member_id for one in after.members] == [before.members[0].member_id]
 
 
+@pytest.mark.full
 def test_reports_a_log_that_was_truncated_and_has_grown_past_its_position(language, cut_log):
     drivers, topic = cut_log
     driver = drivers[language]
@@ -446,6 +451,7 @@ def test_reports_a_log_that_was_truncated_and_has_grown_past_its_position(langua
 
 
 # This must be the last test that uses the cluster, because its broker stays frozen.
+@pytest.mark.full
 def test_leaves_a_frozen_broker_and_stays_in_its_group(language, frozen_broker):
     cases, admin = frozen_broker
     driver, topic, member_id = cases[language]

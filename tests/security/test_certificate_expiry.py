@@ -140,6 +140,7 @@ def test_expiry_closes_only_the_connections_of_clients_and_only_with_authenticat
     assert kept_kafka.is_served()
 
 
+@pytest.mark.full
 def test_clients_continue_with_a_renewed_certificate_and_lose_nothing(stack, cluster, authority):
     files = authority.issue("renewed", days=LIFETIME_DAYS)
     options = settings(cluster, authority, files)

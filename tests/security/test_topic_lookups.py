@@ -74,7 +74,7 @@ def test_audit_mode_neither_hides_settings_nor_logs_a_lookup(tmp_path, monkeypat
     assert logged == []
 
 
-@pytest.mark.slow
+@pytest.mark.full
 @pytest.mark.parametrize(
     "commit", ["f6c3630", "27fb9a8", "deac5b1e"], ids=["0.1.0", "0.2.0", "0.3.0"]
 )

@@ -20,7 +20,7 @@ from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, restart
 from tests.security.secured import Client, acl
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 
 @contextmanager

@@ -16,6 +16,8 @@ from millstream_server.cli.main import main
 from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.interfaces import ports_in_a_row
 
+pytestmark = pytest.mark.full
+
 SECRETS = ("admin.token", "ca.key", "cluster.secret")
 
 

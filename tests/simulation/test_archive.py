@@ -6,6 +6,7 @@ from tests.simulation.world.archive.plans import ARCHIVE_SCENES
 from tests.simulation.world.scenes import draw_scene
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
+from tests.suites import cases
 
 # The counters that prove that a scene has reached its situation.
 REACHED = {
@@ -20,7 +21,7 @@ REACHED = {
 ALWAYS_REACHED = {"evictions", "archived_reads", "superseded_objects_deleted"}
 
 
-@pytest.mark.parametrize("name", REACHED)
+@pytest.mark.parametrize("name", cases(REACHED, default=["deposed-uploaders"]))
 def test_archiving_keeps_the_invariants(name: str) -> None:
     plan = draw_scene(name, 1, ARCHIVE_SCENES)
     report = play(plan)
@@ -28,6 +29,7 @@ def test_archiving_keeps_the_invariants(name: str) -> None:
     assert REACHED[name] | ALWAYS_REACHED <= report.counts.keys()
 
 
+@pytest.mark.full
 def test_interrupted_commits_are_harmless_and_deterministic() -> None:
     plan = draw_scene("interrupted-commits", 1, ARCHIVE_SCENES)
     report = play(plan)

@@ -6,6 +6,7 @@ from tests.simulation.world.backups.plans import BACKUP_SCENES
 from tests.simulation.world.scenes import draw_scene
 from tests.simulation.world.schedule import play
 from tests.simulation.world.shrink import tell
+from tests.suites import cases
 
 # The counters that prove that a scene has reached its situation.
 REACHED = {
@@ -17,7 +18,7 @@ REACHED = {
 }
 
 
-@pytest.mark.parametrize("name", REACHED)
+@pytest.mark.parametrize("name", cases(REACHED, default=["erasure-of-deleted-records"]))
 def test_backups_keep_the_invariants(name: str) -> None:
     plan = draw_scene(name, 1, BACKUP_SCENES)
     report = play(plan)
@@ -41,6 +42,7 @@ def test_cuts_and_restores_survive_targeted_faults(name: str, counter: str) -> N
     assert {counter, "restores"} <= report.counts.keys()
 
 
+@pytest.mark.full
 def test_interrupted_erasures_complete_and_are_deterministic() -> None:
     plan = draw_scene("interrupted-erasures", 1, BACKUP_SCENES)
     report = play(plan)

@@ -27,6 +27,7 @@ def test_readers_of_both_protocols_get_the_records_of_both():
     assert report.read == 2 * report.counts["kafka_read"] == 4 * report.acknowledged
 
 
+@pytest.mark.full
 def test_nothing_breaks_under_random_faults_and_the_run_is_repeatable():
     plan = with_kafka(draw_plan(11, replication_factor=3))
     report = played(plan)
@@ -35,6 +36,7 @@ def test_nothing_breaks_under_random_faults_and_the_run_is_repeatable():
     assert play(plan).trace == report.trace
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("scene", "exercised"),
     [

@@ -6,6 +6,7 @@ from tests.simulation.world.scenes import draw_scene
 from tests.simulation.world.schedule import play
 from tests.simulation.world.sealing.plans import SEALING_SCENES
 from tests.simulation.world.shrink import tell
+from tests.suites import cases
 
 # The counters that prove that a scene has reached its situation.
 REACHED = {
@@ -16,7 +17,7 @@ REACHED = {
 }
 
 
-@pytest.mark.parametrize("name", REACHED)
+@pytest.mark.parametrize("name", cases(REACHED, default=["sealed-transactions"]))
 def test_sealing_keeps_the_invariants(name: str) -> None:
     plan = draw_scene(name, 1, SEALING_SCENES)
     report = play(plan)
@@ -24,6 +25,7 @@ def test_sealing_keeps_the_invariants(name: str) -> None:
     assert REACHED[name] <= report.counts.keys()
 
 
+@pytest.mark.full
 def test_power_failures_during_sealing_are_harmless_and_deterministic() -> None:
     plan = draw_scene("power-while-sealing", 1, SEALING_SCENES)
     report = play(plan)

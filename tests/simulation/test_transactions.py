@@ -30,6 +30,7 @@ def test_producers_of_both_protocols_commit_under_faults_and_the_run_is_repeatab
     assert play(plan).trace == report.trace
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("scene", "exercised"),
     [

@@ -28,6 +28,7 @@ def test_a_quiet_cluster_serves_without_a_violation(replicas: int) -> None:
     assert report.read == 2 * report.acknowledged
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", [11, 13])
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_nothing_breaks_under_faults(seed: int, replicas: int) -> None:
@@ -38,6 +39,7 @@ def test_nothing_breaks_under_faults(seed: int, replicas: int) -> None:
     assert sum(report.faults.values())
 
 
+@pytest.mark.full
 def test_a_steady_load_over_long_links_keeps_every_follower_in_sync() -> None:
     """Each follower is always one round trip behind, so it never has the leader's whole log."""
     quiet = draw_plan(1, faults=False, replication_factor=3)
@@ -94,6 +96,7 @@ def test_the_same_seed_twice_is_the_same_run() -> None:
     assert first.trace != play(draw_plan(4, replication_factor=3)).trace
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("plan", ["draw_plan(10, replication_factor=3)", "draw_group_plan(4)"])
 def test_a_run_does_not_depend_on_the_hash_seed(plan: str) -> None:
     code = (
@@ -116,6 +119,7 @@ def test_a_run_does_not_depend_on_the_hash_seed(plan: str) -> None:
     assert len(traces) == 1
 
 
+@pytest.mark.full
 def test_a_failing_schedule_is_shrunk_to_the_faults_that_matter() -> None:
     plan = replace(
         draw_plan(2, faults=False),

@@ -1,0 +1,27 @@
+"""The pytest plugin of ``make test NAME=unit``: fails a test that starts a process."""
+
+import sys
+
+import pytest
+
+_EVENTS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"}
+_started = []
+
+
+def _record(event, arguments):
+    if event in _EVENTS:
+        _started.append(arguments[:2] or event)
+
+
+def pytest_collection_finish():
+    sys.addaudithook(_record)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown():
+    result = yield
+    started = _started.copy()
+    _started.clear()
+    if started:
+        pytest.fail(f"a test that starts a process needs the mark `slow`: {started}", pytrace=False)
+    return result
