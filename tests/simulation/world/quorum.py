@@ -87,6 +87,12 @@ class Quorum:
         self._election_at: float | None = None
         loop.call_in(0.0, self._tick)
 
+    def load(self, log: list[tuple[int, bytes]], term: int) -> None:
+        """Begin with the log and the term of another quorum, before any voter starts."""
+        self.log = list(log)
+        self.term = term
+        self._index = log[-1][0]
+
     # Membership
 
     def join(self, voter: Voter) -> None:

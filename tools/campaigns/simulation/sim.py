@@ -6,7 +6,7 @@ Variables, in addition to those of ``simulated.py``:
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``,
-  ``archive``, ``backups``, or one scene from a ``scenes.py`` or ``plans.py`` below
+  ``archive``, ``backups``, ``clones``, or one scene from a ``scenes.py`` or ``plans.py`` below
   ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 
 from tests.simulation.world.archive.plans import ARCHIVE_SCENES, with_archive
+from tests.simulation.world.backups.clone_plans import draw_clone_plan
 from tests.simulation.world.backups.plans import BACKUP_SCENES, with_backups
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.group_plan import draw_group_plan
@@ -37,7 +38,16 @@ from tools.figures import integer, print_result
 
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
-_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing", "archive", "backups")
+_KINDS = (
+    "groups",
+    "kafka",
+    "kafka-groups",
+    "transactions",
+    "sealing",
+    "archive",
+    "backups",
+    "clones",
+)
 _ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES | ARCHIVE_SCENES | BACKUP_SCENES
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
@@ -51,6 +61,7 @@ _WITH_SEALING, _WITH_SEALING_SCENE = (13, 21, 25, 31, 34, 36), 26
 _WITH_ARCHIVE, _WITH_ARCHIVE_SCENE = (23, 33, 35, 32), 24
 # Compaction with Kafka, an archive with random faults, sealed transactions, and leader moves.
 _WITH_BACKUPS, _WITH_BACKUP_SCENE = (27, 32, 34, 9), 38
+_WITH_CLONES = 30
 
 
 @dataclass
@@ -100,6 +111,8 @@ def schedules_of(kind: str, *, faults: bool, replicas: int = 0) -> Callable[[int
     """Return the function that draws the schedule of a seed, for a value of SCHEDULES."""
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
+    if kind == "clones":
+        return partial(draw_clone_plan, faults=faults)
     if kind == "transactions":
         return partial(draw_transaction_plan, faults=faults)
     if kind == "kafka-groups":
@@ -130,6 +143,8 @@ def _draw(seed: int) -> Plan:
     has transactions. Of the others, some compact, seal or archive logs, take backups, or use Kafka
     clients.
     """
+    if seed % 40 == _WITH_CLONES:
+        return draw_clone_plan(seed)
     if seed % 40 == _WITH_SEALING_SCENE:
         name = list(SEALING_SCENES)[seed // 40 % len(SEALING_SCENES)]
         return draw_scene(name, seed, SEALING_SCENES)

@@ -27,8 +27,11 @@ from pathlib import Path
 from threading import Thread
 from typing import Self
 
+from tests.simulation.world import schedule
+from tests.simulation.world.backups.clone_plans import ClonePlan
+from tests.simulation.world.backups.clones import play_clones
 from tests.simulation.world.plan import Plan
-from tests.simulation.world.schedule import Report, play
+from tests.simulation.world.schedule import Report
 from tests.simulation.world.shrink import shrink, tell
 from tools.figures import integer, progress
 
@@ -75,6 +78,11 @@ class Totals:
 def added(ones: dict[str, int], others: dict[str, int]) -> dict[str, int]:
     """Sums by name."""
     return dict(Counter(ones) + Counter(others))
+
+
+def play(plan: Plan) -> Report:
+    """Run a schedule of one cluster, or of a cluster and its clones."""
+    return play_clones(plan) if isinstance(plan, ClonePlan) else schedule.play(plan)
 
 
 def play_on(

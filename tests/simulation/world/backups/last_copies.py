@@ -1,0 +1,42 @@
+"""Checks that a backup keeps its records, and mixes no clusters (invariant 55, last copies)."""
+
+from collections.abc import Sequence
+
+from tests.checker.backups import BackupReader
+from tests.fakes.memory_store import MemoryBucket
+from tests.simulation.world.checks import Violation
+
+
+class WatchedBackup:
+    """A store that outlives the clusters. No schedule deletes records from a topic."""
+
+    def __init__(self, name: str, histories: Sequence[set[str]]) -> None:
+        """``histories`` has the values that were sent to each cluster and to its ancestors."""
+        self.name = name
+        self.bucket = MemoryBucket()
+        # The values that the backup must keep.
+        self.protected: set[str] = set()
+        self._histories = histories
+        self._reader = BackupReader(self.bucket.objects)
+
+    def check(self) -> set[str]:
+        """Return the values in all published points. Raises Violation."""
+        keys = sorted(key for key in self.bucket.objects if "/backups/published/" in key)
+        stored: set[str] = set()
+        for key in keys:
+            try:
+                values = self._values_in(key)
+            except ValueError as error:
+                if key == keys[-1]:
+                    raise Violation("backup-broken", f"{self.name}: {error}") from None
+                continue
+            if not any(values <= history for history in self._histories):
+                raise Violation("backup-mixes-clusters", f"{self.name}: {sorted(values)}")
+            stored |= values
+        if not self.protected <= stored:
+            raise Violation("last-copy-deleted", f"{self.name}: {sorted(self.protected - stored)}")
+        return stored
+
+    def _values_in(self, key: str) -> set[str]:
+        logs = self._reader.read(key).logs.values()
+        return {one.value.decode().rstrip("-") for log in logs for one in log.records.values()}
