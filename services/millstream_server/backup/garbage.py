@@ -118,6 +118,13 @@ async def delete_unless_locked(store: ObjectStore, keys: Sequence[str]) -> bool:
     return True
 
 
+async def remove_unfinished(store: ObjectStore, root: str, sequence: int) -> None:
+    """Remove the partial objects of killed runs, up to the committed point's ``sequence``."""
+    await store.remove_unfinished(
+        lambda key: key.startswith(f"{root}/") and is_collectable(key, sequence)
+    )
+
+
 async def _collectable(store: ObjectStore, path: str, sequence: int) -> list[str]:
     listing = store.objects(path)
     return sorted([each.key async for each in listing if is_collectable(each.key, sequence)])

@@ -4,7 +4,12 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
+from http.client import HTTPException
 from typing import TYPE_CHECKING
+from urllib.error import HTTPError
+from xml.etree.ElementTree import ParseError
+
+import structlog
 
 from millstream_server.archive.store.bucket_clients import (
     SINGLE_REQUEST_BYTES_MAX,
@@ -27,6 +32,8 @@ _PART_BYTES = 8 * 1024 * 1024
 _PAGE_KEYS = 1000
 _CONCURRENT_DELETES = 16
 _ABORT_WAIT_S = 3
+_NO_LISTING_STATUSES = (400, 403, 404, 405, 501)
+_log = structlog.get_logger()
 # A deletion that fails with one of these causes may have succeeded for its other keys.
 _CAUSES_OF_ONE_KEY = (Cause.MISSING_OBJECT, Cause.DENIED, Cause.LOCKED, Cause.FAILED)
 
@@ -65,6 +72,19 @@ class BucketStore(ObjectStore):
             upload.cancel()
         self._threads.close()
         self._clients.close()
+
+    async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:
+        """See ``ObjectStore``. A failure is only logged, because no request can read such data."""
+        uploads = self._clients.multipart_uploads()
+        if uploads is None:
+            return
+        try:
+            await self._threads.run(partial(uploads.abort, is_abandoned))
+        except (OSError, HTTPException, ParseError) as error:
+            # Many servers lack the listing, and many policies do not allow it.
+            is_rejected = isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES
+            log = _log.info if is_rejected else _log.warning
+            log("cannot abort abandoned multipart uploads", path=self.url, reason=str(error))
 
     async def _write(self, key: str, source: Source) -> None:
         is_large = source.size > SINGLE_REQUEST_BYTES_MAX

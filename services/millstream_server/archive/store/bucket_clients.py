@@ -11,6 +11,7 @@ from millstream_server.archive.store.diagnosis import diagnose, redacted, respon
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S
 from millstream_server.archive.store.location import Location
+from millstream_server.archive.store.multipart_uploads import MultipartUploads
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.workarounds import (
     Request,
@@ -58,6 +59,11 @@ class BucketClients:
     def close(self) -> None:
         """Release the thread."""
         self._thread.close()
+
+    def multipart_uploads(self) -> MultipartUploads | None:
+        """Return None unless this is an S3 bucket with access keys."""
+        has_keys = self._location.scheme == "s3" and "access_key_id" in self._config
+        return MultipartUploads(self._location, self._config) if has_keys else None
 
     async def send(
         self, request: Request, attempt: Callable[[Client, frozenset[Workaround]], Awaitable[T]]

@@ -69,7 +69,7 @@ class FolderStore(ObjectStore):
         self._readers.close()
         self._writers.close()
 
-    async def remove_unfinished(self) -> None:
+    async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:
         """See ``ObjectStore``."""
         async with self._request("delete", STAGING_FOLDER, is_counted=False):
             await self._run(self._writers, _remove_unlocked)

@@ -166,8 +166,9 @@ class ObjectStore(ABC):
             failed |= {key: self._explain("delete", key, error) for key, error in errors.items()}
         return failed
 
-    async def remove_unfinished(self) -> None:  # noqa: B027 - most stores keep none
-        """Remove the data of writes whose process was killed, which no listing shows."""
+    async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:  # noqa: B027
+        """Remove the data of writes whose process was killed, which no listing shows. A store that
+        cannot see whether a writer still runs asks ``is_abandoned`` about the key."""
 
     @abstractmethod
     async def close(self) -> None:

@@ -20,7 +20,12 @@ from millstream_server.backup.copying.copier import Copier, Rewrite
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.names import published_folder
 from millstream_server.backup.format.point import PartitionBackup, Point
-from millstream_server.backup.garbage import delete_all, delete_unless_locked, find_garbage
+from millstream_server.backup.garbage import (
+    delete_all,
+    delete_unless_locked,
+    find_garbage,
+    remove_unfinished,
+)
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import (
     publish_point,
@@ -215,10 +220,10 @@ class SeparateBackup:
             # The objects of a lost manifest stay for one more run, so that an operator who has
             # another copy of the manifest can still use them.
             return False
+        await remove_unfinished(self._store, self._root, point.sequence)
         if not await delete_unless_locked(self._store, garbage):
             await self._collect_beside_locked(point)
             return False
-        await self._store.remove_unfinished()
         return True
 
     async def _collect_beside_locked(self, newest: Point) -> None:

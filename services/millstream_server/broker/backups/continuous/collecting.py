@@ -11,7 +11,12 @@ from millstream_server.backup.format.names import (
     points_folder,
     published_folder,
 )
-from millstream_server.backup.garbage import find_garbage, is_collectable, referenced_names
+from millstream_server.backup.garbage import (
+    find_garbage,
+    is_collectable,
+    referenced_names,
+    remove_unfinished,
+)
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.backups.continuous.published import ensure_published
 from millstream_server.broker.backups.rules.commits import Published
@@ -79,7 +84,7 @@ async def purge(context: ArchiverContext, topic_ids: Iterable[bytes]) -> None:
     if keys:
         await context.presences.check_erasure()
         await _delete(context, keys, at_once=True)
-    await context.archive.store.remove_unfinished()
+    await remove_unfinished(context.archive.store, published.root, published.sequence)
 
 
 async def _unused_keys(

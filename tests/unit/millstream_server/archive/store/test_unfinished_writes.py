@@ -19,12 +19,12 @@ async def test_a_folder_removes_only_the_staged_files_of_dead_writers(tmp_path, 
 
     monkeypatch.setattr(folder, "_rename", rename_later)
     store = open_store(tmp_path.as_uri())
-    await store.remove_unfinished()
+    await store.remove_unfinished(lambda _: True)
     writing = asyncio.create_task(store.put("a/b", b"running"))
     try:
         await asyncio.to_thread(is_staged.wait)
         (tmp_path / folder.STAGING_FOLDER / "killed").write_bytes(b"hunter2")
-        await store.remove_unfinished()
+        await store.remove_unfinished(lambda _: True)
     finally:
         may_rename.set()
     await writing
