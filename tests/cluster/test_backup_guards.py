@@ -58,6 +58,7 @@ def run(native, capsys):
 def test_a_second_server_with_the_archives_url_gets_a_separate_backup(archive, run, monkeypatch):
     url = archive.bucket.url
     assert "to the continuous backup" in run("backup", url)
+    assert "to the continuous backup" in run("backup", "--force")
     with SmallS3() as second:
         use_server(monkeypatch, second.bucket)
         assert "gets a separate backup" in run("backup", url)

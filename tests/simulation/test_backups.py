@@ -14,7 +14,7 @@ REACHED = {
     "deletions-after-backups": {"points_with_trims", "points_sharing_archive"},
     "erasure-of-deleted-records": {"erasures", "points_with_deleted_topics"},
     "erasure-between-elections": {"erasures", "preferred_elections"},
-    "unclean-election-in-erasure": {"erasures", "unclean_elections"},
+    "unclean-election-in-erasure": {"erasures", "unclean_elections", "forced_backups"},
 }
 
 

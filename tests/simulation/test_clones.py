@@ -6,7 +6,7 @@ from tests.simulation.world.shrink import tell
 
 
 def test_backups_keep_their_last_copies_and_the_schedule_is_deterministic() -> None:
-    plan = draw_clone_plan(1)
+    plan = draw_clone_plan(4)
     report = play_clones(plan)
     assert report.violations == [], tell(plan, report)
     assert {"separate_backups_complete", "separate_backups_rejected"} <= report.counts.keys()

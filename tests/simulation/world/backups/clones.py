@@ -163,9 +163,8 @@ class _Cluster:
         endings = {run.ending for run in runs}
         stored = disk.check()
         if Ending.COMPLETE in endings:
-            if not required <= stored:
-                raise Violation("false-success", f"{disk.name} lacks {sorted(required - stored)}")
             disk.protected |= required
+            disk.check_default()
         if Ending.REJECTED in endings and (force or stored <= self._sent):
             raise Violation("own-backup-rejected", disk.name)
         for run in runs:

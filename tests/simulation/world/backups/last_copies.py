@@ -21,7 +21,7 @@ class WatchedBackup:
 
     def check(self) -> set[str]:
         """Return the values in all published points. Raises Violation."""
-        keys = sorted(key for key in self.bucket.objects if "/backups/published/" in key)
+        keys = self._published_keys()
         stored: set[str] = set()
         for key in keys:
             try:
@@ -36,6 +36,15 @@ class WatchedBackup:
         if not self.protected <= stored:
             raise Violation("last-copy-deleted", f"{self.name}: {sorted(self.protected - stored)}")
         return stored
+
+    def check_default(self) -> None:
+        """After a successful run, the point that a restore uses has all protected values."""
+        missing = self.protected - self._values_in(self._published_keys()[-1])
+        if missing:
+            raise Violation("backup-lacks-record", f"{self.name}: {sorted(missing)}")
+
+    def _published_keys(self) -> list[str]:
+        return sorted(key for key in self.bucket.objects if "/backups/published/" in key)
 
     def _values_in(self, key: str) -> set[str]:
         logs = self._reader.read(key).logs.values()
