@@ -65,12 +65,12 @@ def is_unpinned(before: Image, image: Image, key: LogKey, copied_epoch: int | No
 
 def erasure_obstacle(image: Image, result: RoundResult) -> str:
     """Return why a point must not complete an erasure, or an empty string. An erasure scans the
-    logs, so it does not find the records that a log has lost and the backup still has."""
-    pending = [each for each in image.backups.pending_erasures() if not each.is_backup_clean]
-    erased_ids = {topic_id for erasure in pending for topic_id in erasure.topic_ids}
-    erased_names = {topic.name for topic in result.cut.topics if topic.topic_id in erased_ids}
+    logs, so it does not find the records that a log has lost and the backup still has. It names
+    only the topics with matches, so any topic may be affected."""
+    if all(erasure.is_backup_clean for erasure in image.backups.pending_erasures()):
+        return ""
     for (topic, number), problem in result.problems.items():
-        if topic in erased_names and is_lost_records_problem(problem):
+        if is_lost_records_problem(problem):
             return f"an erasure waits for {topic}:{number}: {problem}"
     return ""
 

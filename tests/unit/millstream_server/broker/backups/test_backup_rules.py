@@ -132,7 +132,7 @@ def test_a_tiered_manifest_loses_its_pin_with_its_leader_or_its_topic():
     [
         ("logs", lost_records_problem("logs"), True),
         ("logs", "it has no leader", False),
-        ("other", lost_records_problem("other"), False),
+        ("other", lost_records_problem("other"), True),
     ],
 )
 def test_an_erasure_waits_for_records_that_only_the_backup_has(topic, problem, waits):
