@@ -239,9 +239,9 @@ class FileRecognizer:
         if not (head or content.corruption):
             return _Verdict.IGNORED
         if is_binary(head):
-            report = self._context.report
-            tell = report.fail if match.pattern == match.name else report.warn
-            tell(f"skipped {file.path}, because it is binary, not text")
+            is_named = match.pattern == match.name
+            report = self._context.report.fail if is_named else self._context.report.warn
+            report(f"skipped {file.path}, because it is binary, not text")
             return _Verdict.IGNORED
         verdict = (
             self._as_replacement(unknown, present)
@@ -313,7 +313,8 @@ class FileRecognizer:
         for known in present:
             position, kinship = known.source.position, self._kinship(known, file)
             # Without a live file, dated files are the logs of separate runs.
-            is_rotation = kinship >= Kinship.ROTATED_ELSEWHERE and known.log.is_watched
+            has_live_file = os.path.basename(known.log.live_path) in self._live_names
+            is_rotation = kinship >= Kinship.ROTATED_ELSEWHERE and has_live_file
             if kinship is Kinship.OTHER_LOG or not (is_rotation or position.is_distinctive):
                 continue
             if not (is_rotation or content.is_compressed or self._context.follow):
