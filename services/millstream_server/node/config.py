@@ -293,9 +293,9 @@ class NodeConfig(BaseModel):
         "log.topics",
         _BROKER_DEFAULTS.log_topics.patterns,
         "The log topics, which searches and ACLs name as `@logs`: names and glob patterns, "
-        "separated by commas. "
-        "The configured OTLP and syslog topics are added, unless they consist only of "
-        "placeholders. Set the same value on every node: ACLs cover the log topics of all nodes.",
+        "separated by commas. The configured OTLP and syslog topics are added, unless they "
+        "consist only of placeholders. Set the same value on every node: ACLs cover the log topics "
+        "of all nodes.",
     )
     num_partitions: int = _key(
         "num.partitions", 1, "Default number of partitions of a new topic.", ge=1, le=10_000
