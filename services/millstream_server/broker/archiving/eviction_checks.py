@@ -75,14 +75,17 @@ class EvictionChecks:
         self._queue: asyncio.Queue[_Progress] = asyncio.Queue()
         context.broker.archiving.checked_end = self.checked_end
 
-    def checked_end(self, replica: Replica, wanted_end: int) -> int:
+    def checked_end(self, key: LogKey, wanted_end: int) -> int:
         """Return the offset, up to ``wanted_end``, below which the archive is known to be intact.
         Begin to check the rest."""
+        replica = self._context.replicas.by_key.get(key)
+        if replica is None:
+            return 0
         now_ms = self._context.clock.monotonic_ms()
         archive_id = self._cluster.image.archive.archive_id
-        progress = self._progress.get(replica.log.key)
+        progress = self._progress.get(key)
         if progress is None or progress.replica is not replica or progress.archive_id != archive_id:
-            progress = self._progress[replica.log.key] = _Progress(replica, archive_id)
+            progress = self._progress[key] = _Progress(replica, archive_id)
         progress.wanted_end = wanted_end
         progress.wanted_ms = now_ms
         valid_end = progress.valid_end(now_ms)

@@ -105,7 +105,7 @@ class Eviction:
         pointer = self._context.cluster.image.archive.pointer(*log.key)
         if pointer is None or end <= log.local_start_offset:
             return 0
-        end = self._context.archiving.checked_end(replica, end)
+        end = self._context.archiving.checked_end(log.key, end)
         if end <= log.local_start_offset:
             return 0
 

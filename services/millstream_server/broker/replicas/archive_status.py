@@ -1,15 +1,11 @@
 """The progress of archiving, for metrics and health. A broker without an archive has none."""
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.log_key import LogKey
-
-if TYPE_CHECKING:
-    from millstream_server.broker.replicas.replica import Replica
 
 COPY_ADVICE = (
     "keep the original running, and stop the copy or set its archive.url to a copy of the archive; "
@@ -50,7 +46,7 @@ class ArchiveProgress:
         self.copy_address = ""
         self.uploaded_segments = self.deleted_objects = self.failures = 0
         # ``EvictionChecks.checked_end``. Without an archive, no offset is checked.
-        self.checked_end: Callable[[Replica, int], int] = lambda _replica, _wanted_end: 0
+        self.checked_end: Callable[[LogKey, int], int] = lambda _key, _wanted_end: 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None
         # ``Archiver.erase`` and ``Archiver.set_aside_lists``, likewise.

@@ -81,7 +81,7 @@ async def test_a_follower_replaces_a_segment_that_the_leader_has_evicted(brokers
     follower = brokers.nodes[2]
     progress = follower.app.replicas.context.archiving
     checked_end = progress.checked_end
-    progress.checked_end = lambda _replica, _end: 0
+    progress.checked_end = lambda _key, _end: 0
     await brokers.evict()
     offers = []
     brokers.bucket.observers.append(

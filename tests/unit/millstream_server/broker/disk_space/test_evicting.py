@@ -42,7 +42,7 @@ def start(start_broker):
         disk = SmallDisk(disk_bytes)
         disk.node = node = await start_broker(node_id, config=config, files=disk)
         node.app.replicas.context.archive = SimpleNamespace(allows_local_deletion=True, usable=True)
-        node.app.replicas.context.archiving.checked_end = lambda _replica, end: end
+        node.app.replicas.context.archiving.checked_end = lambda _key, end: end
         return node
 
     return start
