@@ -31,6 +31,7 @@ _ARCHIVE = ArchiveConfig(
     upload_ms=0,
     delete_delay_ms=20,
     check_interval_ms=50,
+    watch_interval_ms=NEVER_MS,
     head_segments=2,
     page_segments=2,
 )

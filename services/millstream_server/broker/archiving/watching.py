@@ -24,14 +24,14 @@ _SAMPLED_ENTRIES_MAX = 64
 
 
 class Watching:
-    """Reads one byte of the oldest objects of one partition per check interval. A lifecycle rule
+    """Reads one byte of the oldest objects of one partition per interval. A lifecycle rule
     applies to all partitions alike, so the first sample after it has acted shows its effect."""
 
     def __init__(self, context: ArchiverContext) -> None:
         self._context = context
         self._cluster = context.broker.cluster
         self._archive = context.archive
-        self._interval_s = context.config.check_interval_ms / 1000
+        self._interval_s = context.config.watch_interval_ms / 1000
         self._has_cold_objects = False
 
     async def run(self) -> None:

@@ -21,6 +21,7 @@ ARCHIVE_CONFIG = ArchiveConfig(
     backup_interval_ms=0,
     read_stall_ms=2_000,
     check_interval_ms=500,
+    watch_interval_ms=500,
     head_segments=2,
     page_segments=3,
 )

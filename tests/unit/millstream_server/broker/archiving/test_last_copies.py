@@ -26,6 +26,12 @@ def report_of(brokers):
 
 
 @pytest.fixture
+async def brokers(unstarted):
+    await unstarted.start(watch_interval_ms=50)
+    return unstarted
+
+
+@pytest.fixture
 async def unwatched(unstarted):
     """A broker that neither samples its archive nor checks the marker by itself."""
     await unstarted.start(check_interval_ms=NEVER_MS)
