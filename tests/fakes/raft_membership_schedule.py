@@ -387,7 +387,7 @@ class TimedMembershipSchedule(MembershipSchedule, TimedSchedule):
         )
 
     def undisturbed(self) -> Iterable[None]:
-        for _ in range(_PROGRESS_MS // 100):
+        for _ in range((_PROGRESS_MS + self.lengthening_ms()) // 100):
             self.run(100)
             yield
 

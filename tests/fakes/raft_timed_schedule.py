@@ -24,6 +24,8 @@ _STEP_MS = 25
 #: The time in which a connected majority must elect a leader, and how long it must then keep it.
 _AGREE_MS = 6_000
 _KEEP_MS = 2_000
+#: Voters that have lengthened their timeouts get the additional time for this many elections.
+_LENGTHENED_ELECTIONS = 4
 #: The time in which all voters must catch up. Backtracking takes one heartbeat per entry.
 _FOLLOW_MS = 20_000
 
@@ -90,7 +92,7 @@ class TimedSchedule(LayerSchedule):
         self.cut(self.cluster.ids, self.cluster.ids)
         for one in self.cluster.ids:
             self.connect_all(one)
-        for _ in range(_FOLLOW_MS // _STEP_MS):
+        for _ in range((_FOLLOW_MS + self.lengthening_ms()) // _STEP_MS):
             self.run(_STEP_MS)
             if self.settled():
                 return
@@ -108,6 +110,8 @@ class TimedSchedule(LayerSchedule):
         """A leader that reaches a majority must not be deposed by voters that cannot receive its
         messages or send to it (section 4.2.3)."""
         self.run(_AGREE_MS)
+        if self.lengthening_ms():
+            self.run(self.lengthening_ms())
         newest = self.newest_leader()
         if newest is None:
             raise Violation("a connected majority has no leader")
@@ -115,6 +119,11 @@ class TimedSchedule(LayerSchedule):
             self.run(_STEP_MS)
             if self.newest_leader() != newest:
                 raise Violation("a connected majority does not keep its leader")
+
+    def lengthening_ms(self) -> int:
+        """Return the additional time that elections need after many quick terms."""
+        factor = max((self.cluster[node].core._backoff.factor for node in self.up), default=1)
+        return round(_LENGTHENED_ELECTIONS * (factor - 1) * TIMES["election_timeout_max_ms"])
 
     def newest_leader(self) -> tuple[int, int] | None:
         """Return the highest term that has a leader, and that leader."""
