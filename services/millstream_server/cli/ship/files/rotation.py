@@ -270,8 +270,12 @@ class RotatedLog:
         else:
             raise ContentChanged
         has_changed = version_of(status) != position.version
+        # A new file may have been given the inode of a deleted one, unless that is still open.
+        is_compressed = without_compression(path) != path
+        was_compressed = without_compression(position.path) != position.path
+        if source.content is None and has_changed and is_compressed != was_compressed:
+            raise ContentChanged
         if source.file_id is None:
-            # A new file may have been given the inode of a deleted one.
             may_be_rotated = position.path in (path, self.live_path) or rotation_number(path)
             is_substantial = source.marks[-1].offset >= SUBSTANTIAL_BYTES
             is_related = position.is_distinctive or is_substantial or not has_changed

@@ -126,6 +126,8 @@ class Schedule:
         stems = ["app", "twin"][: chance.choice([1, 1, 2])]
         self.logs = [Log(machine, stem, chance, has_banner) for stem in stems]
         self.written = []
+        # Open files keep their inodes, whose reuse would depend on the machine's other processes.
+        self.pinned = {}
 
     def run(self):
         chance, machine = self.chance, self.machine
@@ -156,9 +158,23 @@ class Schedule:
             yield
 
     def _perform(self, operation):
+        self._pin_inodes()
         for _ in operation:
+            self._pin_inodes()
             self._ship()
         self._ship()
+
+    def _pin_inodes(self):
+        for folder in (self.machine.folder, self.machine.folder.parent / "elsewhere"):
+            for path in folder.rglob("*.*"):
+                inode = path.stat().st_ino
+                if inode not in self.pinned:
+                    self.pinned[inode] = os.open(path, os.O_RDONLY)
+
+    def close(self):
+        self.machine.crash()
+        for descriptor in self.pinned.values():
+            os.close(descriptor)
 
     def _ship(self):
         machine = self.machine
@@ -203,4 +219,4 @@ def test_every_kind_of_rotation_sends_each_line_once(tmp_path, seed):
         assert machine.run(schedule.pattern) == []
         assert [line for line in machine.messages.splitlines() if "holding" not in line] == []
     finally:
-        machine.crash()
+        schedule.close()

@@ -569,3 +569,18 @@ def test_positions_with_split_ids_are_resumed(machine):
     assert {entry.headers for entry in machine.entries[:-1]} == {
         (("split_line", b"38e9dc491e6eb7f6"),)
     }
+
+
+def test_a_compressed_file_with_a_reused_inode_does_not_keep_that_position(machine):
+    live = machine.folder / "app.log"
+    machine.write([*BANNER, "a"])
+    machine.run()
+    machine.rotate()
+    machine.write(BANNER)
+    machine.run()
+    machine.write(["b"])
+    machine.write(gzip.compress(live.read_bytes()), "app.log.1.gz")
+    reused = live.rename(machine.folder / "app.log.2.gz")
+    machine.write(gzip.compress((machine.folder / "app.log.1").read_bytes()), reused, "wb")
+    (machine.folder / "app.log.1").unlink()
+    assert machine.run() == ["b"]
