@@ -84,7 +84,7 @@ sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REP
 faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
-mutants: setup ## Check that the simulation finds planted bugs: SEEDS FIRST_SEED JOBS ONLY RESUME
+mutants: setup ## Check that the simulation finds planted bugs: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.mutants
 
 overload: setup ## Send ten times the peak load: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
@@ -241,7 +241,7 @@ campaign/ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace
 bench/throughput: setup ## Measure throughput, CPU and latency, compared with a minimal server: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
 	@$(BIN)/python -m tools.benchmarks.bench
 
-bench/raft: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ROUNDS SECONDS PARTITIONS
+bench/raft: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ONLY ROUNDS SECONDS STARVED_SECONDS PARTITIONS
 	@$(BIN)/python -m tools.benchmarks.raft.bench
 
 bench/peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS

@@ -9,9 +9,10 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from millstream_server.local_cluster import process
+from millstream_server.runtime.system.memory import collect_garbage_rarely
 from tests.forked_nodes.launcher import Launcher
 
-pytest_plugins = ["tests.time_limits"]
+pytest_plugins = ["tests.suites", "tests.time_limits"]
 
 # There are no deadlines, because a busy machine must not fail a test. CI runs the same examples
 # each time. Elsewhere they are new each time, and a failure prints how to repeat it.
@@ -37,6 +38,15 @@ def pytest_collection():
     finally:
         gc.freeze()
         gc.enable()
+        collect_garbage_rarely()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _frozen_survivors():
+    """Modules that a file's tests have imported, and pytest's reports, also live until the end."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -12,6 +12,7 @@ from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch
+from tests.suites import cases
 
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=2000)
 PAGE_CACHE = LogConfig(preallocate_bytes=0, flush_mode=FlushMode.PAGE_CACHE)
@@ -111,7 +112,7 @@ def test_a_read_returns_correct_records_or_takes_the_log_offline(
     assert isinstance(appender.log.failure, LogDamagedError)
 
 
-@pytest.mark.parametrize("number", [1, -1])
+@pytest.mark.parametrize("number", cases([1, -1], default=[-1]))
 def test_a_read_fails_where_something_else_truncated_the_file(number: int) -> None:
     filled_once = filled()
     base = bases(filled_once)[number]

@@ -20,6 +20,7 @@ from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRan
 from millstream_server.storage.model.producers import AppendedBatch, ProducerState
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
+from tests.suites import cases
 from tests.waiting import until
 
 CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=2_000)
@@ -320,7 +321,7 @@ async def three_everywhere(nodes: list[BrokerNode]) -> None:
     await until(lambda: nodes[1].replica("logs").state.high_watermark == 3)
 
 
-@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize("is_new", cases([False, True], default=[True]))
 async def test_what_many_producers_had_sent_does_not_stop_replication(
     nodes: list[BrokerNode], metadata: FakeMetadata, is_new: bool
 ) -> None:

@@ -71,6 +71,7 @@ def test_parsing_a_long_repetitive_line_finishes(unit):
     check_line((unit * (1_000_000 // len(unit)) + "\n=").encode())
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("row", TEXT_FORMATS, ids=lambda row: row.name)
 def test_recognizing_a_sample_that_turns_into_a_long_repetition_finishes(row):
     """A pattern that takes quadratic time would exceed the timeout of the test."""

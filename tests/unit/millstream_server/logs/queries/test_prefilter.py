@@ -49,6 +49,7 @@ def whole(text):
     return Prefilter([*required[:1], *required])
 
 
+@pytest.mark.full
 @every_format
 def test_every_set_of_needles_finds_a_line_that_matches(row, monkeypatch):
     monkeypatch.setattr(needles, "_CALLS_WITHOUT_EXCERPTS", 0)

@@ -19,6 +19,7 @@ from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import field_of, random_query, random_records, record_of
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
+from tests.suites import cases
 
 KINDS = ("columnar", "kafka", "compacted")
 CODECS = tuple(CODEC_NUMBERS.values())
@@ -61,7 +62,7 @@ class StoredLog:
         return scan(BatchSource(framed(*covering)), request, is_late=is_late)
 
 
-@pytest.mark.parametrize("codec", CODEC_NUMBERS)
+@pytest.mark.parametrize("codec", cases(CODEC_NUMBERS, default=["none"]))
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_scan_finds_what_the_reference_filter_finds(kind, codec):
     random = Random(f"{kind}/{codec}")

@@ -27,6 +27,7 @@ from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.search_reference import random_query, random_records
 from tests.fakes.stored_batches import placed, records_in, stored_batch, stored_kafka_batch
 from tests.log_formats import WRAPPERS
+from tests.suites import cases
 
 STEP_MS = 2000
 FIELDS = ("level", "level", "service", "service", "status", "ms", "message", "key", "topic", "none")
@@ -178,7 +179,9 @@ async def test_text_that_is_only_in_a_key_or_a_header_is_found(stored, tmp_path)
         assert results_of(await sealed.search(query)) == results_of(expected), query
 
 
-@pytest.mark.parametrize("damage", ["missing", "truncated", "zeroed", "foreign"])
+@pytest.mark.parametrize(
+    "damage", cases(["missing", "truncated", "zeroed", "foreign"], default=["zeroed"])
+)
 async def test_an_unusable_index_hides_nothing_and_is_reported(damage, tmp_path):
     random = Random(damage)
     sealed = SealedLog(tmp_path, *random_log(random), files=2)
@@ -253,7 +256,7 @@ DEEP = b'{"x":%b1%b,"level":"error"}' % (b"[" * DEPTH_MAX, b"]" * DEPTH_MAX)
 @pytest.mark.parametrize("counted", [None, {"fields": ["service"]}], ids=["hits", "counts"])
 @pytest.mark.parametrize(
     "values",
-    [(ERROR, None, ERROR), (None,), (ERROR, DEEP, ERROR)],
+    [(ERROR, None, ERROR), (None,), pytest.param((ERROR, DEEP, ERROR), marks=pytest.mark.full)],
     ids=["undecodable", "only undecodable", "too deep"],
 )
 async def test_records_that_cannot_be_searched_are_still_reported(values, counted, tmp_path):

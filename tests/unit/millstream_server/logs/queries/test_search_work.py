@@ -20,6 +20,7 @@ from millstream_server.logs.queries.search import Search
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 from tests.fakes.traced_memory import start_tracing
+from tests.suites import cases
 
 both_orders = pytest.mark.parametrize("newest_first", [False, True])
 both_formats = pytest.mark.parametrize("batch_of", [stored_batch, stored_kafka_batch])
@@ -97,7 +98,7 @@ async def work_of(leaders, newest_first, memory_bytes=1 << 24, limit=None):
 
 
 @both_orders
-@pytest.mark.parametrize("partitions", [20, 2000])
+@pytest.mark.parametrize("partitions", cases([20, 2000], default=[20]))
 async def test_hits_of_partitions_written_at_the_same_time_are_scanned_once(
     partitions, newest_first
 ):

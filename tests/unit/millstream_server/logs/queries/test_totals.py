@@ -7,6 +7,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from tests.fakes.memory_search import MemoryCluster
 from tests.log_formats import SAMPLES, WRAPPERS
+from tests.suites import cases
 
 VALUES = [
     *("api", "API", "Straße", "STRASSE", "İ", "a b", " a", "a*", "*", "a,b", "(a|b)", "OR", "5xx"),
@@ -56,7 +57,7 @@ async def check_groups(cluster, fields, lines):
     assert len(covered) == lines
 
 
-@pytest.mark.parametrize("fields", [*NAMES, "a,level", "a,a"])
+@pytest.mark.parametrize("fields", cases([*NAMES, "a,level", "a,a"], default=["a,level", "a,a"]))
 async def test_the_condition_of_each_group_finds_its_count(fields):
     random = Random(fields)
     cluster = MemoryCluster(logs=[[random_line(random) for _ in range(60)] for _ in range(2)])

@@ -29,6 +29,7 @@ from millstream_server.storage.sealed.jobs import PlainSource, RewriteJob, Seale
 from tests.fakes.broker_node import batch_of, produce_request
 from tests.fakes.memory_store import MemoryStore
 from tests.fakes.scripted_joins import ScriptedJoins, in_transaction, produce, write_marker
+from tests.suites import cases
 from tests.waiting import until
 
 # The log has four segments of ten offsets. A transaction begins at 9 and is aborted at 29.
@@ -248,7 +249,7 @@ async def test_a_sequential_reader_causes_downloads_ahead_of_it(tiered):
     await hold.reached.wait()
 
 
-@pytest.mark.parametrize("start", [0, 4, 14, 22, 23])
+@pytest.mark.parametrize("start", cases([0, 4, 14, 22, 23], default=[4]))
 async def test_lookups_by_time_find_the_first_record_in_either_tier(tiered, start):
     tiered.log.delete_before(start)
     times = [(offset, time_ms) for offset, time_ms in tiered.times_ms.items() if offset >= start]
@@ -310,7 +311,9 @@ async def test_trimmed_records_are_out_of_range_and_leave_the_cache(tiered):
     assert {first, second} & {*tiered.reads.access.cache.object_keys()} == {second}
 
 
-@pytest.mark.parametrize("suffix", [".parquet", ".outline", ".aborted", ".page.json"])
+@pytest.mark.parametrize(
+    "suffix", cases([".parquet", ".outline", ".aborted", ".page.json"], default=[".parquet"])
+)
 @pytest.mark.parametrize("is_missing", [True, False], ids=["missing", "corrupt"])
 async def test_a_lost_object_is_reported_until_it_is_restored(tiered, suffix, is_missing):
     key, problems = tiered.keys(suffix)[0], tiered.reads.problems

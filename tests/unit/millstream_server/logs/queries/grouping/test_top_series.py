@@ -7,6 +7,7 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.queries import totals
 from tests.fakes.memory_search import MemoryCluster
+from tests.suites import cases
 
 STATISTICS = ["sum(n)", "avg(n)", "min(n)", "max(n)", "p90(n)", "distinct(n)"]
 
@@ -20,7 +21,7 @@ def cluster_of(random, ids):
     return MemoryCluster(logs=[[line() for _ in range(100)] for _ in range(8)])
 
 
-@pytest.mark.parametrize("top_by", ["count", *STATISTICS])
+@pytest.mark.parametrize("top_by", cases(["count", *STATISTICS], default=["count", STATISTICS[0]]))
 @pytest.mark.parametrize(("ids", "groups_max"), [(40, 50_000), (40, 100), (2000, 100)])
 async def test_the_top_series_are_complete_and_bound_the_rest(top_by, ids, groups_max, monkeypatch):
     cluster = cluster_of(Random(top_by), ids)

@@ -25,6 +25,7 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.search_reference import random_records
 from tests.fakes.stored_batches import stored_batch
+from tests.suites import cases
 
 NOW_NS = NOW_MS * 10**6
 ALL = '{topic="logs"}'
@@ -73,7 +74,7 @@ async def ask(context, text=ALL, start=0, end=2 * NOW_NS, limit=1000, *, backwar
     return await query_lines(context, query, start, end, limit=limit, backward=backward)
 
 
-@pytest.mark.parametrize("backward", [True, False])
+@pytest.mark.parametrize("backward", cases([True, False], default=[True]))
 async def test_paging_by_time_through_one_millisecond_returns_each_line_once(
     log_of, context_of, backward
 ):

@@ -18,6 +18,7 @@ from millstream_server.logs.queries.logql.syntax.tree import RangeAggregation
 from millstream_server.sealing.parquet.reader import SealedFile
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
+from tests.suites import cases
 
 MS, SECOND, MINUTE = 10**6, 10**9, 60 * 10**9
 START = 1_800_000_000 * SECOND
@@ -92,7 +93,9 @@ def mixed(request, tmp_path_factory):
     return request.param(tmp_path_factory.mktemp("sealed"), batches, files=3)
 
 
-@pytest.mark.parametrize("shift_ns", [0, 1, -1, 500_000, derived_nanos("logs", 0, 150)])
+@pytest.mark.parametrize(
+    "shift_ns", cases([0, 1, -1, 500_000, derived_nanos("logs", 0, 150)], default=[0])
+)
 async def test_a_window_excludes_its_start_and_includes_its_end(mixed, shift_ns):
     random, lines = Random(shift_ns), list(mixed_lines())
     for range_ns, step_ns in [
