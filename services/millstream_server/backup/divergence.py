@@ -23,11 +23,8 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
 from millstream.record import BatchHeader
-from millstream_metadata.image_codec import CorruptImageError, decode_image
-from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_server.archive.manifests.names import Stem
-from millstream_server.backup.format.point import PartitionBackup, Point
-from millstream_server.backup.rounds.cut import Cut
+from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.source import LogState
 from millstream_server.storage.batches.compacted_batches import is_joined
 from millstream_server.storage.model.epochs import EpochHistory
@@ -102,34 +99,6 @@ def is_seam(last: BatchHeader, first: BatchHeader) -> bool:
         and not is_joined(last)
         and first.append_timestamp_ms < last.append_timestamp_ms
     )
-
-
-def foreign_topics(point: Point, cut: Cut) -> list[str]:
-    """Return the topics in which a point has records of partitions that the cluster never had."""
-    partition_counts = {topic.topic_id: len(topic.partitions) for topic in cut.topics}
-    names = []
-    for topic in point.topics:
-        topic_id = bytes.fromhex(topic.topic_id)
-        may_be_deleted = cut.former_topic_ids is None or topic_id in cut.former_topic_ids
-        if topic.deleted_ms is not None or (may_be_deleted and topic_id not in partition_counts):
-            continue
-        numbers = [each.partition for each in topic.partitions if each.end_offset]
-        if numbers and max(numbers) >= partition_counts.get(topic_id, 0):
-            names.append(topic.name)
-    return names
-
-
-def has_foreign_erasure(point: Point, cut: Cut) -> bool:
-    """Return True if a point has applied an erasure that the cluster does not know. Its manifests
-    would skip the cluster's own erasure with that number."""
-    try:
-        erasures = decode_image(point.metadata).backups.erasures
-    except (CorruptImageError, NewerMetadataError):
-        erasures = {}
-    ids = tuple(erasure.erasure_id for erasure in erasures.values())
-    if cut.erasure_ids is None:
-        return len(ids) > cut.erasure
-    return ids != cut.erasure_ids[: len(ids)]
 
 
 def lost_records_problem(topic: str) -> str:

@@ -12,12 +12,11 @@ from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.divergence import (
     Agreement,
-    foreign_topics,
-    has_foreign_erasure,
     has_lost_records,
 )
 from millstream_server.backup.format.point import PartitionBackup, Point, backups_by_key
 from millstream_server.backup.rounds.cut import Cut
+from millstream_server.backup.separate.foreign_metadata import foreign_topics, has_foreign_erasure
 from millstream_server.backup.source import LogSource
 from millstream_server.storage.model.log_key import LogKey
 

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from millstream.record import parse_header
 from millstream_server.backup import divergence
 from millstream_server.backup.divergence import Agreement
+from millstream_server.backup.separate.foreign_metadata import foreign_topics
 from millstream_server.backup.source import LogState
 from millstream_server.storage.batches.compacted_batches import without_producer
 from millstream_server.storage.model.epochs import EpochStart
@@ -79,5 +80,5 @@ def test_foreign_topics_have_records_in_partitions_that_the_cluster_never_had():
     backups = {name: backup_to(1) for name in ("live", "deleted", "foreign")}
     point = point_of(backups | {"empty": backup_to(0), "wider": backup_to(1, partition=1)})
     cut = cut_of({"live": LED, "wider": LED}, former_topic_ids=(topic_id("deleted"),))
-    assert divergence.foreign_topics(point, cut) == ["foreign", "wider"]
-    assert divergence.foreign_topics(point, replace(cut, former_topic_ids=None)) == ["wider"]
+    assert foreign_topics(point, cut) == ["foreign", "wider"]
+    assert foreign_topics(point, replace(cut, former_topic_ids=None)) == ["wider"]
