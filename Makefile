@@ -72,7 +72,7 @@ dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release, and
 check: setup ## Run every static check, and compare the generated files with their sources
 	@tools/checks/run $(BIN)
 
-test: $(call named,test,suite) ## Run the test suite, one package's tests, or the fast NAME=unit: NAME ONLY WORKERS
+test: $(call named,test,suite) ## Run the test suite, one package, or the fast NAME=unit: NAME ONLY WORKERS
 
 ## Stress and measure
 
@@ -84,7 +84,7 @@ sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REP
 faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS ARCHIVE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
-mutants: setup ## Check that the simulation finds planted bugs: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
+mutants: setup ## Plant bugs for the simulation to find: SEEDS QUIET_SEEDS FIRST_SEED JOBS ONLY RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.mutants
 
 overload: setup ## Send ten times the peak load: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
