@@ -8,6 +8,10 @@ from collections.abc import Mapping, Set
 from pathlib import Path
 
 import grimp
+import pytest
+
+# `make check` also runs these tests.
+pytestmark = pytest.mark.full
 
 ROOT = Path(__file__).resolve().parent.parent
 TOP_LEVEL = {

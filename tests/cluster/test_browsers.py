@@ -67,6 +67,7 @@ def open_subscriptions(node: EmbeddedNode) -> float:
     return started - handled
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("version", [(), ("--http2-prior-knowledge",)], ids=["HTTP/1.1", "HTTP/2"])
 @pytest.mark.parametrize("protocol", ["connect", "grpcweb"])
 def test_buf_publishes_streams_and_reads_errors(

@@ -41,7 +41,7 @@ def without_secret(values, secret=SECRET):
     return {offset: value for offset, value in values.items() if secret.encode() not in value}
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp_path, run):
     nodes, archive, separate = (tmp_path / name for name in ("nodes", "archive", "separate"))
     with (
@@ -199,6 +199,7 @@ def test_alerts_forget_the_groups_of_erased_lines_and_keep_the_others(node, fold
     assert "internal topic" in run(node, "erase", "__alert_history", "ann", fails=True)
 
 
+@pytest.mark.full
 def test_an_erasure_that_lost_its_query_and_has_no_note_is_not_complete(tmp_path, run, monkeypatch):
     async def store_no_note(context, request):
         """Version 0.4.0 stores none."""
@@ -279,6 +280,7 @@ def test_text_in_keys_headers_and_binary_values_is_erased(node, folder, run):
     assert files_with(SECRET, folder) == []
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("is_sealed", [False, True])
 @pytest.mark.parametrize("route", ["push", "lines"])
 def test_a_match_in_one_piece_erases_the_whole_split_line(run, route, is_sealed):

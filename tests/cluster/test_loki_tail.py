@@ -75,6 +75,7 @@ def test_the_newest_stored_lines_precede_new_lines_in_order_across_streams(node)
         assert receive(client, 4) == ["INFO paid 2", "ERROR paid 3", "INFO paid 4", "INFO paid 6"]
 
 
+@pytest.mark.full
 def test_a_client_that_reads_late_gets_every_line_of_a_burst(node):
     lines = [f"{number} {'.' * 2000}" for number in range(5000)]
     with tail(node.address, '{service_name="burst"}') as client:
@@ -137,6 +138,7 @@ def test_closing_the_websocket_frees_the_search(node):
             assert client.ping().wait(LIMIT_S)
 
 
+@pytest.mark.full
 def test_tails_leave_a_search_slot_for_queries(node):
     with ExitStack() as tails:
         for _ in range(SEARCHES_MAX - 1):

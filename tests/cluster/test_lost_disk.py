@@ -23,7 +23,7 @@ from tests.cluster.metadata_calls import LINEARIZABLE
 from tests.cluster.quorum_faults import Quorum
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 
 PAGE = Path(__file__).parents[2] / "docs/operating/troubleshooting.md"
 TIMEOUT_S = 60.0
@@ -169,7 +169,6 @@ def cut_follower(quorum: Quorum, attempt: int) -> NodePlan:
     return cut
 
 
-@pytest.mark.full
 def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> None:
     # Only the leader that received the follower's acknowledgements can detect the loss. A leader
     # that was elected while the follower was down, as may happen on a busy machine, cannot.
@@ -189,7 +188,6 @@ def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> 
     assert "after" in topics(cut)
 
 
-@pytest.mark.full
 def test_two_lost_disks_are_not_replaced(quorum: Quorum) -> None:
     create(quorum, "before")
     one, two, _ = quorum.voters
@@ -202,7 +200,6 @@ def test_two_lost_disks_are_not_replaced(quorum: Quorum) -> None:
         assert not (lost.folder / "data/metadata").exists()
 
 
-@pytest.mark.full
 def test_running_voters_disk_is_not_replaced(quorum: Quorum) -> None:
     running = quorum.voters[0]
     refused = millstream(*documented_command(running))

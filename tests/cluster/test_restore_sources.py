@@ -22,7 +22,7 @@ from tests.sealing import SEAL_AT_ONCE
 from tests.tiered_topics import archive_settings
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 UNMERGED = {"segment.ms": "100", "retention.ms": "-1"}
 TIERED = {"remote.storage.enable": "true"}
 LATE_MS = 900_000
@@ -90,7 +90,6 @@ def wait_until_restored(native) -> None:
     wait_until(lambda: "RESTOR" not in health(native), lambda: health(native), 0.1)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("has_archive", [True, False], ids=["archive", "disk"])
 def test_a_stalled_restore_serves_the_backup_and_finishes_from_a_later_point(
     backups, tmp_path, has_archive
@@ -146,7 +145,6 @@ def test_a_tiered_topic_is_restored_across_records_that_no_backup_saw(original, 
         assert [(record.offset, record.value) for record in read] == [(0, b"trimmed"), (6, b"kept")]
 
 
-@pytest.mark.full
 def test_an_erasure_finds_the_records_of_a_deleted_topic_in_the_continuous_backup(original, capfd):
     servers, topic = original.bootstrap, original.topic(configs=UNMERGED)
     write_varied_log(servers, topic)

@@ -18,6 +18,7 @@ from millstream import (
 from millstream_server.local_cluster.plan import NodePlan
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer, partitions, wait_in_sync
+from tests.suites import cases
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -73,7 +74,9 @@ def kill(cluster: LocalCluster, found: Search, victim: str) -> NodePlan:
     return before
 
 
-@pytest.mark.parametrize("victim", ["remote leader", "serving broker"])
+@pytest.mark.parametrize(
+    "victim", cases(["remote leader", "serving broker"], default=["remote leader"])
+)
 def test_a_search_returns_every_hit_once_and_in_order(cluster: LocalCluster, victim: str) -> None:
     limit, newest_first = STORED - 10, victim == "serving broker"
     servers = cluster.bootstrap_servers

@@ -133,6 +133,7 @@ def test_every_tier_is_copied_once_and_restored_from_s3(backup, tmp_path, s3_buc
         assert restored.committed("readers") == {0: 7}
 
 
+@pytest.mark.full
 def test_no_backup_splits_a_transaction(native, backup, folder):
     topics, stopping = [native.topic(3) for _ in range(2)], threading.Event()
 

@@ -15,7 +15,7 @@ from tests.sdks import raw_log
 from tests.sealing import SEAL_AT_ONCE
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.full
 TIERED = {"remote.storage.enable": "true"}
 EVICTING = {**TIERED, "local.retention.bytes": "0"}
 
@@ -50,7 +50,6 @@ def wait_until_evicted(topic):
     return end
 
 
-@pytest.mark.full
 def test_a_replaced_broker_replicates_the_local_part_and_serves_the_whole_log(cluster, tmp_path):
     with (
         closing(Topic(cluster, 3, EVICTING)) as topic,
@@ -87,7 +86,6 @@ def test_a_replaced_broker_replicates_the_local_part_and_serves_the_whole_log(cl
             assert [record.value.decode() for record in records] == values
 
 
-@pytest.mark.full
 def test_a_reassigned_replica_without_local_records_lets_clients_continue(cluster):
     keys = {"bootstrap_servers": cluster.bootstrap_servers}
     with (

@@ -23,6 +23,8 @@ from tests.console.pages import (
 )
 from tests.security.secured import acl, error_from, secured_cluster
 
+pytestmark = pytest.mark.full
+
 PASSWORD = "correct horse: b\u00e4ttery"
 
 
@@ -75,7 +77,6 @@ def test_a_sign_in_leads_to_the_linked_page_and_applies_to_all_tabs(page, secure
     expect_sign_in_form(page)
 
 
-@pytest.mark.full
 def test_a_wrong_password_is_rejected_and_the_right_one_signs_in(page, secured):
     secured.set_password("ada", PASSWORD)
     secured.add_acls(acl("ada", "READ", "topic:payroll"))
@@ -88,7 +89,6 @@ def test_a_wrong_password_is_rejected_and_the_right_one_signs_in(page, secured):
     expect(page.get_by_role("banner")).to_contain_text("ada")
 
 
-@pytest.mark.full
 def test_a_reader_sees_only_permitted_topics_and_no_controls_that_change_them(page, secured):
     page.goto("/")
     sign_in(page, secured.token("reader", ("READ", "topic:logs.*")))
@@ -115,7 +115,6 @@ def test_a_reader_sees_only_permitted_topics_and_no_controls_that_change_them(pa
         expect(heading(page, "You have no access to this page")).to_be_visible()
 
 
-@pytest.mark.full
 def test_a_revoked_token_ends_a_live_tail_and_returns_to_the_sign_in(page, secured):
     visit(page, "logs", live=1)
     sign_in(page, secured.token("leaver", ("READ", "topic:logs.shop")))
@@ -130,7 +129,6 @@ def test_a_revoked_token_ends_a_live_tail_and_returns_to_the_sign_in(page, secur
     expect(messages(page)).to_have_text(["a line of payroll"])
 
 
-@pytest.mark.full
 def test_an_administrator_creates_a_user_who_can_then_sign_in(page, secured):
     visit(page, "access")
     sign_in(page, secured.admin_token)
@@ -150,7 +148,6 @@ def test_an_administrator_creates_a_user_who_can_then_sign_in(page, secured):
     expect(messages(page)).to_have_text(["a line of logs.shop"])
 
 
-@pytest.mark.full
 def test_an_administrator_creates_and_removes_a_token_and_an_acl(page, secured):
     secured.create_topic("deliveries")
     visit(page, "access", tab="tokens")

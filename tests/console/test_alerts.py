@@ -25,6 +25,8 @@ from tests.fakes.webhook import Webhook
 from tests.security.secured import acl, secured_cluster
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.full
+
 TOPIC = "logs.shop"
 MARKUP = "/<b>cart</b>"
 
@@ -82,7 +84,6 @@ def enter(page, secured):
     return enter
 
 
-@pytest.mark.full
 def test_a_firing_rule_shows_its_groups_and_failed_deliveries_and_leads_to_its_lines(page, enter):
     enter("alerts")
     for text in ("Firing", f"path={MARKUP}", "the HTTP status is 503"):
@@ -94,7 +95,6 @@ def test_a_firing_rule_shows_its_groups_and_failed_deliveries_and_leads_to_its_l
     expect(lines(page)).to_have_text([re.compile(MARKUP)])
 
 
-@pytest.mark.full
 def test_the_history_links_to_a_sample_line(page, enter):
     enter("alerts?tab=history")
     link(rows(page, "events").filter(has_text="path=/pay"), "Sample 1").click()
@@ -102,7 +102,6 @@ def test_the_history_links_to_a_sample_line(page, enter):
     expect(lines(page)).to_have_attribute("aria-expanded", "true")
 
 
-@pytest.mark.full
 def test_the_link_of_a_notification_opens_its_lines(page, enter, webhook):
     (sent, *_) = wait_until(
         lambda: [sent for sent in webhook.requests if sent.body.get("group") == {"path": MARKUP}]
@@ -111,7 +110,6 @@ def test_the_link_of_a_notification_opens_its_lines(page, enter, webhook):
     expect(lines(page)).to_have_text([re.compile(MARKUP)])
 
 
-@pytest.mark.full
 def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin, webhook):
     enter(f"logs?topics={TOPIC}&q=Slow&tab=chart&stat=max(ms)&by=level")
     dialog = open_dialog(page, "Create an alert")
@@ -132,7 +130,6 @@ def test_a_chart_becomes_a_rule_after_a_test_against_the_past(page, enter, admin
     assert (list(rule.topics), rule.query, list(rule.destinations)) == ([TOPIC], "Slow", ["team"])
 
 
-@pytest.mark.full
 def test_the_dialog_explains_mistakes_and_does_not_replace_a_rule(page, enter, admin):
     enter("alerts")
     dialog = open_dialog(page, "Create a rule")
@@ -182,7 +179,6 @@ def test_a_rule_is_edited_muted_and_deleted(page, enter, admin):
     expect(heading(page, "There is no such rule")).to_be_visible()
 
 
-@pytest.mark.full
 def test_a_rule_that_cannot_be_evaluated_says_why(page, enter, secured):
     token = secured.token("leaver", ("READ", f"topic:{TOPIC}"))
     with Admin(bootstrap_servers=secured.addresses[0], token=token) as owner:
@@ -193,7 +189,6 @@ def test_a_rule_that_cannot_be_evaluated_says_why(page, enter, secured):
     expect(rows(page, "rules")).to_contain_text("Failing")
 
 
-@pytest.mark.full
 def test_an_administrator_manages_a_destination_without_seeing_its_url_again(page, enter):
     enter("alerts?tab=destinations")
     with Webhook() as chat:
@@ -214,7 +209,6 @@ def test_an_administrator_manages_a_destination_without_seeing_its_url_again(pag
     expect(rows(page, "destinations")).to_have_count(1)
 
 
-@pytest.mark.full
 def test_a_reader_cannot_change_destinations_or_the_rules_of_others(page, enter, secured):
     enter("alerts?tab=destinations", secured.token("reader", ("READ", f"topic:{TOPIC}")))
     expect(page.get_by_text("Only administrators can change destinations.")).to_be_visible()

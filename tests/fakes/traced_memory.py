@@ -3,6 +3,10 @@
 import itertools
 import sys
 import tracemalloc
+from collections import deque
+
+# The strings that are interned, and freed again, between two looks at the memory.
+_FILLERS = 1000
 
 
 def start_tracing():
@@ -12,9 +16,9 @@ def start_tracing():
     which would count as memory of the code under test.
     """
     tracemalloc.start()
-    for number in itertools.count():
+    for first in itertools.count(0, _FILLERS):
         before, _ = tracemalloc.get_traced_memory()
-        sys.intern(f"filler-{number}")
+        deque(map(sys.intern, map(hex, range(first, first + _FILLERS))), maxlen=0)
         if tracemalloc.get_traced_memory()[0] - before > 100_000:
             break
     tracemalloc.clear_traces()

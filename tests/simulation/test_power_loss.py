@@ -18,6 +18,7 @@ def plans(kind: str, times: int) -> list[Plan]:
     return found[:times]
 
 
+@pytest.mark.full
 def test_nothing_is_lost_when_all_nodes_lose_power() -> None:
     cuts = 0
     for plan in plans("power_all", 3):

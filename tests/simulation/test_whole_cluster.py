@@ -74,6 +74,7 @@ def test_records_that_were_deleted_are_all_that_is_missing() -> None:
     assert report.acknowledged < report.read < 2 * report.acknowledged
 
 
+@pytest.mark.full
 def test_leaders_that_move_under_load_make_the_others_cut_their_logs() -> None:
     cut = 0
     for seed in range(3, 6):

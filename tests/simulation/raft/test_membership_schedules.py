@@ -25,6 +25,7 @@ FINDS = {
 }
 
 
+@pytest.mark.full
 def test_membership_changes_amid_faults_break_nothing():
     campaign = Campaign(membership_schedule)
     campaign.play(iter(range(1, 43)))

@@ -14,11 +14,12 @@ from tests.fakes.raft_layer import layer_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_stock import stock_schedule
 from tests.simulation.raft.campaign import Campaign
+from tests.suites import cases
 
 _PART = 50
 
 
-@pytest.mark.parametrize("first", range(1, 301, _PART))
+@pytest.mark.parametrize("first", cases(range(1, 301, _PART), default=[1]))
 def test_random_schedules_break_nothing(first):
     campaign = Campaign(layer_schedule)
     campaign.play(iter(range(first, first + _PART)))
