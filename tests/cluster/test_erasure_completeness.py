@@ -41,6 +41,9 @@ def test_headers_are_erased_and_the_command_counts_keys_and_names(node, folder, 
         producer.send("people", b"started", key=b"user:jdoe")
         producer.send("people", b"started", headers=[("by-jdoe", b"1")])
         producer.send("people", json.dumps({"users": {"jdoe": 1}}).encode())
+    for blank in ("", '""'):
+        output = run(node, "erase", "people", "started", blank, *CONFIRMED, fails=True)
+        assert "unset variable" in output
     output = run(node, "erase", "people", "jdoe", *CONFIRMED)
     assert "erased 3 records" in output
     assert "the text remains in 3 further records" in output

@@ -64,6 +64,11 @@ def erase(
         with connect(invocation) as client:
             reports.show_erasures(invocation.output, client.list_erasures())
         return
+    if not all(word.strip() for word in query or ()):
+        raise UsageError(
+            "an argument of the query is empty, so nothing was erased; check for an unset "
+            "variable, or use `millstream topic trim` to delete all records"
+        )
     try:
         wait_s = parse_duration_ms(wait) / 1000
     except ValueError as error:

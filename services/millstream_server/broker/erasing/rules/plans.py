@@ -9,6 +9,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesRespons
 from millstream_server.broker.erasing.rules.samples import SAMPLES_MAX
 from millstream_server.broker.erasing.rules.selection import Target
 from millstream_server.erasure.wire import record_count
+from millstream_server.logs.queries.language.erasure_query import has_vacuous_term
 from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
 
 
@@ -27,6 +28,12 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
         raise ServiceError(
             Reason.INVALID_REQUEST,
             "the query is empty; to delete all records, use `millstream topic trim`",
+        )
+    if has_vacuous_term(wanted.query):
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "a term of the query is empty or matches every line, so nothing was erased; check for "
+            "an unset variable, or use `millstream topic trim` to delete all records",
         )
     has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
     if has_range and wanted.since_ms >= wanted.until_ms:

@@ -18,12 +18,14 @@ from typing import Any, NamedTuple
 from millstream_server.logs.columns.cells import Table, Verdict
 from millstream_server.logs.line.fields import STREAM_HEADER, Line
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
-from millstream_server.logs.queries.language.parser import QueryError, parse_query
+from millstream_server.logs.queries.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.logs.queries.language.plans import ERASURE_PREFIX
 from millstream_server.logs.queries.language.requirements import Required
 from millstream_server.logs.queries.language.terms import AllOf, AnyOf, Condition, Not, Term
 
 _OWN_HEADERS = (STREAM_HEADER, SPLIT_HEADER)
+# These lines have nothing in common, so a term that matches both is true of nearly any line.
+_UNRELATED_LINES = ("x", b"q"), ("y", b"7")
 
 
 class Reach(IntEnum):
@@ -118,6 +120,16 @@ def erasure_plan(query: str, *, anywhere: bool) -> str:
     """Return the text that makes a scan use an ``ErasureQuery``."""
     reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
     return f"{ERASURE_PREFIX}{reach.name} {query}"
+
+
+def has_vacuous_term(query: str) -> bool:
+    """True if a term is blank or matches any line, as when a script inserts an empty variable. Such
+    a term widens an erasure, or cancels it after NOT. Raises QueryError."""
+    term = parse_query(query)
+    if term is None or has_blank_value(query):
+        return True
+    lines = [Line(topic, None, value, ()) for topic, value in _UNRELATED_LINES]
+    return any(all(map(leaf.matches, lines)) for leaf in _leaves_of(term))
 
 
 def _leaves_of(term: Term) -> Iterator[Term]:

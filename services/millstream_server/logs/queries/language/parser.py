@@ -113,6 +113,14 @@ def has_exact_terms(text: str) -> bool:
     return parser.has_exact_terms
 
 
+def has_blank_value(text: str) -> bool:
+    """True if a term's text, value or expression has only whitespace or wildcards. ``field=*`` is
+    not such a term. Raises QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.has_blank_value
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self._text = text
@@ -122,6 +130,7 @@ class _Parser:
         self._unicode_classes = 0
         self._negations = 0
         self.has_exact_terms = False
+        self.has_blank_value = False
         self.hints: list[foreign_syntax.Hint] = []
         #: For each side of the outermost OR, its terms with their texts.
         self.alternatives: list[list[tuple[str, Term]]] = []
@@ -228,6 +237,7 @@ class _Parser:
             return self._condition(Field(name), found[1])
         self._at = start
         is_quoted, pieces = self._at_quote(), self._pieces()
+        self._note_blank(pieces)
         if not is_quoted:
             is_between = self._terms > 1 and self._next() not in ("", ")")
             self._hint(
@@ -247,6 +257,7 @@ class _Parser:
 
     def _members(self, pasted: PastedJson) -> Term:
         self._terms += len(pasted.values) - 1
+        self._note_blank([value for _, value in pasted.values])
         return AllOf([HasMember(name, value) for name, value in pasted.values])
 
     def _list(self, found: re.Match[str]) -> Term:
@@ -260,6 +271,9 @@ class _Parser:
             terms.append(self._equality(field, is_quoted, pieces))
         self._at = found.end()
         return AnyOf([*terms, Words(found[0].split("*"))])
+
+    def _note_blank(self, pieces: list[str]) -> None:
+        self.has_blank_value |= not "".join(pieces).strip()
 
     def _hint(self, text: str | None) -> None:
         if text is not None:
@@ -295,6 +309,7 @@ class _Parser:
     def _equality(self, field: Field, is_quoted: bool, pieces: list[str]) -> Term:
         if pieces == ["", ""]:
             return Exists(field)
+        self._note_blank(pieces)
         if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
             return ComparesLevel(field, operator.eq, rank)
         if not is_quoted:
@@ -370,6 +385,7 @@ class _Parser:
         if at == len(text):
             raise QueryError("this quote is not closed", start)
         self._at = at + 1
+        self._note_blank(characters)
         return "".join(characters)
 
     def _unquoted(self) -> str:

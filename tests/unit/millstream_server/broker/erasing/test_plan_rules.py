@@ -33,6 +33,31 @@ def test_an_invalid_request_is_rejected_without_quoting_it(wanted, advice):
     assert "hunter2" not in str(raised.value)
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        *('""', "' '", "*", "**", 'a OR ""', 'service=api ""', 'hunter2 NOT ""', "a OR (b *)"),
+        *('user=""', 'user!=""', 'user===""', "user=**", 'user~""', 'user>""', 'user in (a, "")'),
+        *('"password":""', "message=*", 'message~".*"', "message~."),
+    ],
+)
+def test_a_term_that_is_blank_or_matches_every_line_is_rejected(query):
+    with pytest.raises(ServiceError, match="unset variable, or use `millstream topic trim`"):
+        check_request(pb.PlanErasureRequest(query=query))
+
+
+def test_a_condition_without_a_value_is_rejected():
+    with pytest.raises(ServiceError, match="invalid at character 10"):
+        check_request(pb.PlanErasureRequest(query="password="))
+
+
+@pytest.mark.parametrize(
+    "query", ["password=*", '"*"', "q", "hun*2", "user!=ann", 'token~".*"', '{"a":"b","c":""}']
+)
+def test_a_term_that_selects_some_lines_is_accepted(query):
+    check_request(pb.PlanErasureRequest(query=query))
+
+
 def test_the_further_records_are_unknown_once_an_older_leader_has_taken_part():
     summary = pb.ErasurePlan(further_record_count=0)
     current = FindMatchesResponse(further_record_count=2)
