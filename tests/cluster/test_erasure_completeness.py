@@ -118,10 +118,16 @@ def test_an_erasure_is_incomplete_while_a_bucket_keeps_old_versions(
         output = run(cluster, "erase", "app", SECRET, *CONFIRMED, fails=True)
         assert f"erasure 1 is incomplete: the bucket of {archive.url} keeps old versions" in output
         assert "from all replicas" not in output
+        delete_noncurrent_versions(archive, part_of_key="/erasures/")
         assert "old versions remain" in run(cluster, "erase", "status")
+        assert "keeps old versions" in run(cluster, "health", fails=True)
         delete_noncurrent_versions(archive)
         assert "complete" in run(cluster, "erase", "status")
+        with Admin(client(cluster)) as admin:
+            assert "old versions" not in str(admin.describe_health())
 
+        assert "keeps old versions" in run(cluster, "backup", separate.url)
+        delete_noncurrent_versions(separate, part_of_key="/erasures/")
         assert "keeps old versions" in run(cluster, "backup", separate.url)
         assert separate.url in run(cluster, "erase", "status")
         delete_noncurrent_versions(separate)

@@ -18,10 +18,11 @@ def enable_versioning(bucket: S3Bucket) -> None:
     _request(bucket, "PUT", "", "versioning=", body)
 
 
-def delete_noncurrent_versions(bucket: S3Bucket) -> None:
+def delete_noncurrent_versions(bucket: S3Bucket, *, part_of_key: str = "") -> None:
     listing = ElementTree.fromstring(_request(bucket, "GET", "", "versions="))
     for version in listing.findall("{*}Version"):
-        if version.findtext("{*}IsLatest") == "false":
+        is_selected = part_of_key in version.findtext("{*}Key")
+        if is_selected and version.findtext("{*}IsLatest") == "false":
             query = f"versionId={version.findtext('{*}VersionId')}"
             _request(bucket, "DELETE", f"/{version.findtext('{*}Key')}", query)
 

@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
 from typing import TYPE_CHECKING
@@ -85,6 +86,28 @@ class BucketStore(ObjectStore):
             is_rejected = isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES
             log = _log.info if is_rejected else _log.warning
             log("cannot abort abandoned multipart uploads", path=self.url, reason=str(error))
+
+    async def has_old_versions(self, folders: Sequence[str], until_ms: int) -> bool | None:
+        """See ``ObjectStore``."""
+        listing = self._clients.version_listing()
+        if listing is None:
+            return None
+
+        def search() -> bool:
+            with suppress(HTTPError):  # This only saves the listing, and needs its own permission.
+                if listing.was_never_versioned():
+                    return False
+            return any(listing.has_old_version(folder, until_ms) for folder in folders)
+
+        try:
+            return await self._threads.run(search)
+        except NotImplementedError:
+            return None
+        except (OSError, HTTPException, ParseError, ValueError) as error:
+            if isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES:
+                return None
+            message = f"cannot list the versions in {self.url}: {error}"
+            raise StoreError(Cause.FAILED, message) from None
 
     async def _write(self, key: str, source: Source) -> None:
         is_large = source.size > SINGLE_REQUEST_BYTES_MAX

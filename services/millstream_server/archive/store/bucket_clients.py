@@ -13,6 +13,7 @@ from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S
 from millstream_server.archive.store.location import Location
 from millstream_server.archive.store.multipart_uploads import MultipartUploads
 from millstream_server.archive.store.threads import StoreThreads
+from millstream_server.archive.store.version_listing import VersionListing
 from millstream_server.archive.store.workarounds import (
     Request,
     Workaround,
@@ -62,8 +63,15 @@ class BucketClients:
 
     def multipart_uploads(self) -> MultipartUploads | None:
         """Return None unless this is an S3 bucket with access keys."""
-        has_keys = self._location.scheme == "s3" and "access_key_id" in self._config
-        return MultipartUploads(self._location, self._config) if has_keys else None
+        return MultipartUploads(self._location, self._config) if self._can_sign else None
+
+    def version_listing(self) -> VersionListing | None:
+        """Return None unless this is an S3 bucket with access keys."""
+        return VersionListing(self._location, self._config) if self._can_sign else None
+
+    @property
+    def _can_sign(self) -> bool:
+        return self._location.scheme == "s3" and "access_key_id" in self._config
 
     async def send(
         self, request: Request, attempt: Callable[[Client, frozenset[Workaround]], Awaitable[T]]

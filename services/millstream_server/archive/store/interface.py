@@ -117,6 +117,12 @@ class ObjectStore(ABC):
         """Read a version of a small object."""
         return await self._perform("get", key, partial(self._read_version, key, version))
 
+    async def has_old_versions(self, folders: Sequence[str], until_ms: int) -> bool | None:
+        """Return True if the folders have a version that was replaced or deleted by a time of the
+        store's clock, or None if the store or its credentials cannot list versions. Each request
+        has a deadline, but the whole call has none."""
+        return None
+
     async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[Listed]:
         """Yield the objects in a folder and its subfolders whose keys are greater than
         ``start_after``, in any order. The empty string is the top folder."""

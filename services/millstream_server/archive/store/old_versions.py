@@ -1,12 +1,15 @@
 """Detects whether a bucket still has the objects that an erasure has replaced or deleted.
 
-With versioning, which Object Lock implies, a bucket keeps such objects as noncurrent versions. The
-client can neither list these nor read the bucket's settings. A *witness* takes their place: a small
-object that is written and overwritten after the erasure, and whose content is the id of its own
-first version. A lifecycle rule or a command that removes the bucket's noncurrent versions removes
-that one too. Suspending versioning removes none of them.
+With versioning, which Object Lock implies, a bucket keeps such objects as noncurrent versions. A
+*witness* is a small object that is written after the erasure. A version may have erased records if
+it became noncurrent before that. Later versions, which every backup round leaves, do not count.
+
+Not every store and every policy allows a listing of versions. The witness is therefore overwritten
+with the id of its own first version, which then stands for the others: a lifecycle rule or a
+command that removes all noncurrent versions removes that one too.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
@@ -29,12 +32,30 @@ def old_versions_advice(url: str) -> str:
     )
 
 
-async def old_versions_remain(store: ObjectStore, key: str, *, had_objects: bool = True) -> bool:
-    """Return True while the bucket has the first version of a witness. The first call creates the
-    witness, so it must follow the last deletion of the erasure. ``had_objects`` is False if there
-    was nothing to erase. Raises StoreError."""
+async def old_versions_remain(
+    store: ObjectStore,
+    key: str,
+    *,
+    topic_ids: Iterable[bytes] | None = None,
+    had_objects: bool = True,
+) -> bool:
+    """Return True while some topics, by default all in the witness's root, have versions from
+    before the witness. The first call creates it, so that call must follow the last deletion of the
+    erasure. ``had_objects`` is False if there was nothing to erase. Raises StoreError."""
     if not store.supports_versions:
         return False
+    content = await _ensure_witness(store, key, had_objects=had_objects)
+    witnesses = key.rpartition("/")[0]
+    data = f"{witnesses.rpartition('/')[0]}/data"
+    folders = [data] if topic_ids is None else [f"{data}/{each.hex()}" for each in topic_ids]
+    times_ms = [each.modified_ms async for each in store.objects(witnesses) if each.key == key]
+    if not times_ms:
+        raise StoreError(Cause.FAILED, f"the listing of {store.url} still lacks {key}")
+    remain = await store.has_old_versions(folders, times_ms[0])
+    return await _has_first_version(store, key, content) if remain is None else remain
+
+
+async def _ensure_witness(store: ObjectStore, key: str, *, had_objects: bool) -> bytes:
     content = b""
     with suppress(MissingObjectError):
         content = await store.get(key)
@@ -44,6 +65,10 @@ async def old_versions_remain(store: ObjectStore, key: str, *, had_objects: bool
             await store.put(key, _FIRST_CONTENT)
             content += (await store.version(key)).encode()
         await store.put(key, content)
+    return content
+
+
+async def _has_first_version(store: ObjectStore, key: str, content: bytes) -> bool:
     version = content.removeprefix(_VERSION_PREFIX).decode(errors="replace")
     if not version:
         return False

@@ -39,7 +39,12 @@ if TYPE_CHECKING:
     from millstream_server.broker.erasing.ledger import Ledger
     from millstream_server.broker.erasing.passes import Passes
     from millstream_server.broker.erasing.status import Statuses
+    from millstream_server.broker.erasing.version_checks import VersionChecks
     from millstream_server.broker.wiping.wiper import Wiper
+
+# A health check must stay fast, and must not list the bucket whenever a console polls it.
+_HEALTH_WAIT_S = 1.0
+_HEALTH_AGE_MS = 30_000
 
 
 class Erasing:
@@ -63,6 +68,7 @@ class Erasing:
         self._evaluation = evaluation
         self._create_wiper = create_wiper
         self._task: asyncio.Task[None] | None = None
+        replicas.context.backups.keeps_old_versions = self._keeps_old_versions
 
     def register(self, table: CallTable) -> None:
         """Add both services to a table of calls."""
@@ -83,6 +89,7 @@ class Erasing:
         tasks = [self._task] if self._task else []
         if self._context.image.backups.erasures:
             tasks += self._follow_ups.tasks()
+            tasks += filter(None, [self._version_checks.task])
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -91,6 +98,12 @@ class Erasing:
         """Return the image's erasures with numbers above ``after``. Raises ServiceError."""
         numbers = self._context.image.backups.erasures
         return [await self._ledger.erasure(number) for number in numbers if number > after]
+
+    async def _keeps_old_versions(self) -> bool:
+        if not self._context.image.backups.erasures:
+            return False
+        await self._version_checks.refresh(_HEALTH_WAIT_S, _HEALTH_AGE_MS)
+        return any(self._version_checks.verdicts.values())
 
     @cached_property
     def _ledger(self) -> "Ledger":
@@ -114,7 +127,13 @@ class Erasing:
     def _statuses(self) -> "Statuses":
         from millstream_server.broker.erasing.status import Statuses
 
-        return Statuses(self._context)
+        return Statuses(self._context, self._version_checks)
+
+    @cached_property
+    def _version_checks(self) -> "VersionChecks":
+        from millstream_server.broker.erasing.version_checks import VersionChecks
+
+        return VersionChecks(self._context.replicas.context)
 
     @cached_property
     def _passes(self) -> "Passes":

@@ -29,6 +29,8 @@ class BackupFacts(NamedTuple):
     #: None unless the continuous backup is on.
     expected_since_ms: int | None = None
     reports: Collection[BackupReport] = ()
+    #: True if the archive's bucket has old versions from an otherwise finished erasure.
+    keeps_old_versions: bool = False
 
     @property
     def at_risk_ms(self) -> int | None:
@@ -159,6 +161,12 @@ def _check_destinations(image: Image) -> Iterator[Finding]:
 
 
 def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
+    if facts.keeps_old_versions:
+        text = (
+            "an erasure is incomplete, because the archive's bucket keeps old versions of objects: "
+            "delete its noncurrent versions, and see `millstream erase status`"
+        )
+        yield Finding(Code.ERASURE_PENDING, Severity.WARNING, text)
     if not (pending := facts.image.backups.pending_erasures()):
         return
     oldest = pending[0]

@@ -87,6 +87,9 @@ class MonitoringServicer:
         )
         of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
         backups = self._backup_facts(reports.usage)
+        keeps_old_versions = self._context.backups.keeps_old_versions
+        if keeps_old_versions is not None:
+            backups = backups._replace(keeps_old_versions=await keeps_old_versions())
         further = [*of_archive, *backup_findings(backups, may_name), *of_alerts]
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:

@@ -1,6 +1,6 @@
 """A broker's own part in the continuous backup, for metrics and health."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from millstream.v1.monitoring_service_pb2 import RestorableTopic
@@ -27,3 +27,5 @@ class BackupProgress:
         self.expected_since_ms: int | None = None
         # None unless the broker has an archive.
         self.run_now: RoundStarter | None = None
+        # Returns True if the archive's bucket has old versions from a finished erasure.
+        self.keeps_old_versions: Callable[[], Awaitable[bool]] | None = None

@@ -25,6 +25,13 @@ def statuses_of(image: Image, brokers: _Brokers) -> list[pb.ErasureStatus]:
     return statuses
 
 
+def numbers_of(image: Image, number: int) -> list[int]:
+    """Return the number of an erasure, and that of its follow-up if there is one."""
+    erasures = image.backups.erasures
+    second_id = follow_up_id(erasures[number].erasure_id)
+    return [number, *(each.number for each in erasures.values() if each.erasure_id == second_id)]
+
+
 def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.ErasureStatus:
     """``parts`` has an erasure and its follow-up, if there is one."""
     erasure, backups = parts[0], image.backups

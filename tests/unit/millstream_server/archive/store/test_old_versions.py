@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.archive.store.old_versions import old_versions_remain
+from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
 
 
@@ -15,6 +15,10 @@ class VersionedStore(MemoryStore):
         self.is_versioning = True
         self.versions = {}
         self.error = None
+        self.listed = None
+
+    async def has_old_versions(self, folders, until_ms):
+        return None if self.listed is None else not self.listed.isdisjoint(folders)
 
     async def _version(self, key):
         if not self.is_versioning:
@@ -62,3 +66,25 @@ async def test_a_store_without_versions_gets_no_witness():
     bucket = MemoryBucket()
     assert not await old_versions_remain(MemoryStore(bucket), "witness")
     assert not bucket.objects
+
+
+async def test_a_listing_of_versions_overrules_the_witness():
+    store, key = VersionedStore(), witness_key("cluster/archive", 1)
+    store.listed = set()
+    assert not await old_versions_remain(store, key)
+    store.versions.clear()
+    store.listed = {"cluster/archive/data", "cluster/archive/data/0a"}
+    assert await old_versions_remain(store, key)
+    assert await old_versions_remain(store, key, topic_ids=[b"\x0a"])
+    assert not await old_versions_remain(store, key, topic_ids=[b"\x0b"])
+
+
+async def test_the_stored_witness_keeps_its_key_and_its_format():
+    golden_key, golden_content = "cluster/archive/erasures/7", b"version=v1"
+    writer, reader = VersionedStore(), VersionedStore()
+    await old_versions_remain(writer, witness_key("cluster/archive", 7))
+    assert await writer.get(golden_key) == golden_content
+    await reader.put(golden_key, golden_content)
+    assert not await old_versions_remain(reader, golden_key)
+    reader.versions[golden_key] = b"the first version"
+    assert await old_versions_remain(reader, golden_key)

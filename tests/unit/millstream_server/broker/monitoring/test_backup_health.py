@@ -86,3 +86,8 @@ def test_a_pending_erasure_names_the_unfinished_brokers(minutes, severity):
     erasure = pb.Erasure(number=1, created_ms=ago(minutes), reported_node_ids=[1])
     finding = findings(facts(erasures={1: erasure}))["ERASURE_PENDING"]
     assert (finding.severity.name, finding.node_ids) == (severity, (2,))
+
+
+def test_old_versions_from_an_erasure_cause_a_warning():
+    finding = findings(facts()._replace(keeps_old_versions=True))["ERASURE_PENDING"]
+    assert (finding.severity.name, "old versions" in finding.text) == ("WARNING", True)
