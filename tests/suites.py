@@ -1,14 +1,14 @@
 """Divides the cases of a test between `make test` and `make test NAME=full`.
 
-A test names its default cases with ``cases``. As a pytest plugin, this module also limits
-`make test` to the first fifth of every ``range`` of seeds.
+A test can name its default cases with ``cases``. As a pytest plugin, this module limits `make test`
+to every fifth case of a test that has the mark ``sampled``, or that takes a ``range`` of seeds.
 """
 
-import math
+from collections import Counter
 
 import pytest
 
-_DEFAULT_SHARE_OF_SEEDS = 0.2
+_SAMPLE_INTERVAL = 5
 
 
 def cases(values, *, default):
@@ -24,15 +24,19 @@ def cases(values, *, default):
 
 @pytest.hookimpl(tryfirst=True)  # before pytest selects the tests by their marks
 def pytest_collection_modifyitems(items):
-    for item in items:
-        if _has_later_seed(item):
+    earlier_cases = Counter()
+    for item in filter(_is_sampled, items):
+        test = item.nodeid.partition("[")[0]
+        if earlier_cases[test] % _SAMPLE_INTERVAL:
             item.add_marker(pytest.mark.full)
+        earlier_cases[test] += 1
 
 
-def _has_later_seed(item):
-    for mark in item.iter_markers("parametrize"):
-        name, values = mark.args[:2]
-        if name == "seed" and isinstance(values, range):
-            default = values[: math.ceil(len(values) * _DEFAULT_SHARE_OF_SEEDS)]
-            return item.callspec.params["seed"] not in default
-    return False
+def _is_sampled(item):
+    if item.get_closest_marker("full"):
+        return False
+    has_seeds = any(
+        mark.args[0] == "seed" and isinstance(mark.args[1], range)
+        for mark in item.iter_markers("parametrize")
+    )
+    return has_seeds or item.get_closest_marker("sampled") is not None

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 HANGS = {
     "teardown after a failure": """
 @pytest.fixture
@@ -42,6 +44,7 @@ def hang():
 """
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("place", HANGS)
 def test_a_hang_fails_the_run(tmp_path, place):
     (tmp_path / "test_hang.py").write_text(PRELUDE + HANGS[place])

@@ -4,6 +4,8 @@ import pytest
 
 from tests.helm.rendering import CheckError, render_chart
 
+pytestmark = pytest.mark.slow
+
 
 def pods_of(objects):
     return {

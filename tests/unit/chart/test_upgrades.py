@@ -10,6 +10,8 @@ from millstream_server.node.config import NodeConfig
 from tests.cluster.kubelet.manifests import read_manifests
 from tests.helm.rendering import NAMESPACE, CheckError, render_chart
 
+pytestmark = pytest.mark.slow
+
 TLS = "tls.enabled=true,tls.existingSecret=keys"
 AUTH = f"{TLS},auth.enabled=true,auth.adminTokenSecret=admin"
 AUDITED = f"{AUTH},auth.authentication=optional,auth.authorization=audit"
@@ -111,6 +113,7 @@ def upgrade(tmp_path, monkeypatch):
         server.shutdown()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("before", "after", "message"),
     [
@@ -140,6 +143,7 @@ def test_a_change_that_would_harm_the_cluster_is_rejected(upgrade, before, after
     assert ("kubectl delete" in str(raised.value)) == is_last_obstacle
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("before", "after"),
     [

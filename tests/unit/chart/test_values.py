@@ -14,6 +14,8 @@ from tests.cluster.kubelet.manifests import read_manifests, secret_sources
 from tests.helm.pod_rules import check_pods, containers_of, started
 from tests.helm.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render_chart, value_set
 
+pytestmark = pytest.mark.slow
+
 AUTH = "auth.enabled=true,auth.adminTokenSecret=admin"
 BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
 NODE_PORT = "external.enabled=true,external.type=NodePort"
@@ -33,6 +35,7 @@ def templates(values):
     return {name: item["spec"]["template"] for name, item in workloads.items()}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("values", "message"),
     [

@@ -105,6 +105,7 @@ def test_histories_of_a_real_register_are_linearizable(seed: int) -> None:
     assert find_violation(history) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_a_read_of_another_value_is_found_in_a_long_history(seed: int) -> None:
     chance = random.Random(seed)

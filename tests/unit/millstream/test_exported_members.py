@@ -9,6 +9,8 @@ import pytest
 
 import millstream
 
+pytestmark = pytest.mark.slow
+
 
 def test_every_public_name_exists_and_nothing_else_is_promised() -> None:
     assert sorted(set(millstream.__all__)) == sorted(millstream.__all__)

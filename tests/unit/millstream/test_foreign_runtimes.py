@@ -9,6 +9,8 @@ import pytest
 
 from millstream.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 _USE = """
 def use(address):

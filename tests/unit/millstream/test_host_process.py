@@ -7,6 +7,8 @@ import pytest
 
 from millstream.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 _PROGRAM = """
 import asyncio, gc, logging, os, signal, socket, sys, threading, warnings
 
@@ -49,6 +51,7 @@ def servers():
         yield cluster.bootstrap_servers
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("code", "changes"),
     [

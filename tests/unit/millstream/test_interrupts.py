@@ -12,6 +12,8 @@ import pytest
 
 from tests.fakes.broker import FakeCluster, Fault
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 _WAITS = {
     "result": "p.send('t', b'x').result()",

@@ -4,7 +4,11 @@ import logging
 import subprocess
 import sys
 
+import pytest
+
 from millstream._loggers import get_logger
+
+pytestmark = pytest.mark.slow
 
 _PROGRAM = """
 import logging, logging.config, threading

@@ -18,6 +18,8 @@ from millstream.testing import Cluster
 from tests.fakes.reading import read
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 ORDERS = TopicPartition("orders", 0)
 NEW = [f"new{number}" for number in range(5)]
 

@@ -3,6 +3,7 @@
 from typing import Any
 
 import hypothesis.strategies as st
+import pytest
 from google.protobuf.message import Message
 from hypothesis import given, settings
 
@@ -15,6 +16,8 @@ from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.image_checks import check_image, check_step
+
+pytestmark = pytest.mark.slow
 
 NODES = st.integers(1, 4)
 TOPICS = st.integers(1, 3).map(images.topic_id)

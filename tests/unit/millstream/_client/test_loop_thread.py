@@ -144,6 +144,7 @@ def test_stopping_ends_every_wait(loop: LoopThread) -> None:
     assert loop.call(lambda: threading.current_thread()) is threading.current_thread()
 
 
+@pytest.mark.slow
 def test_a_forked_child_is_told_to_make_a_new_client(loop: LoopThread) -> None:
     loop.run(name_of_thread())
     child = os.fork()
@@ -216,6 +217,7 @@ def test_the_loop_ends_with_its_owner(loop: LoopThread) -> None:
         loop.run(asyncio.sleep(60))
 
 
+@pytest.mark.slow
 def test_a_loop_that_did_not_start_before_a_fork_starts_in_the_child(loop: LoopThread) -> None:
     child = os.fork()
     if child == 0:  # pragma: no cover

@@ -136,6 +136,7 @@ async def test_a_node_that_answered_before_is_not_told_to_advertise_another_addr
     assert not [text for text in caplog.messages if "advertise" in text and address in text]
 
 
+@pytest.mark.slow
 def test_the_command_line_tells_it_at_once_and_keeps_to_its_timeout(
     mapped: FakeCluster, nowhere: int
 ) -> None:

@@ -17,6 +17,8 @@ from millstream._producer.batch import Batch
 from millstream._producer.callbacks import DueCallbacks
 from tests.fakes.produce_world import ProduceWorld
 
+pytestmark = pytest.mark.slow
+
 _FILES = {module.__file__ for module in (accumulator, batch, intake, partition_queue, record_input)}
 
 
@@ -148,6 +150,7 @@ def _every_bytecode(run: Callable[[int], bool]) -> None:
     assert at > 1_500
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("flush", [False, True])
 @_with_own_exception_state
 def test_a_function_that_sends_in_the_middle_of_an_append_harms_nothing(flush: bool) -> None:
@@ -197,6 +200,7 @@ def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_ope
     assert at > 300
 
 
+@pytest.mark.full
 @_with_own_exception_state
 def test_an_exception_in_the_middle_of_an_append_costs_at_most_that_record() -> None:
     def run(at: int) -> bool:

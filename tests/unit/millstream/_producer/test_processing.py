@@ -29,6 +29,8 @@ from millstream.testing import Cluster
 from tests.fakes.transaction_world import LIMIT_S, World, values
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
@@ -431,6 +433,7 @@ def test_a_block_commits_only_the_processed_part_of_a_poll(world, program):
     assert sorted(output + uncommitted(world)) == DIGITS
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("program", PARTIAL + WHOLE)
 def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     world.feed(*DIGITS)
@@ -441,6 +444,7 @@ def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     assert (world.output(), uncommitted(world)) == (DIGITS, [])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("program", UNKNOWN)
 def test_a_block_commits_nothing_if_its_processed_records_are_unknown(world, program):
     world.feed(*DIGITS)

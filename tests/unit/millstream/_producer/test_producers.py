@@ -355,6 +355,7 @@ def test_sync_purge_and_results_that_time_out(cluster: FakeCluster) -> None:
         assert producer.send_and_wait("t", b"2", partition=0).offset == 1
 
 
+@pytest.mark.slow
 def test_sync_a_fork_is_noticed(cluster: FakeCluster) -> None:
     with Producer(**_options(cluster)) as producer:
         producer.send_and_wait("t", b"x")

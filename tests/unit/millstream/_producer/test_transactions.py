@@ -40,6 +40,8 @@ from tests.fakes.broker import FakeCluster
 from tests.fakes.transaction_world import LIMIT_S, World, copy, values
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:

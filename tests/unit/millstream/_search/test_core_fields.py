@@ -107,6 +107,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.dictionaries(NAMES, VALUES) | st.binary() | st.none(), st.integers(-(2**63), 2**63 - 1))
 def test_any_record_fits_the_arrow_schema(hit, line, timestamp_ms):

@@ -10,6 +10,8 @@ from millstream._search import stream
 from millstream.testing import Cluster
 from tests.fakes.frozen import frozen
 
+pytestmark = pytest.mark.slow
+
 
 def write(cluster, *values):
     with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:

@@ -18,6 +18,8 @@ from millstream import Admin, Consumer, InvalidConfigError, NewTopic
 from millstream.logging import JsonFormatter, MillstreamHandler
 from millstream.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[4]
 
 

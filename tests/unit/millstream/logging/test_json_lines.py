@@ -177,6 +177,7 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, suppress_health_check=list(HealthCheck))
 @given(_TEXTS, _VALUES, st.integers(1_000, 5_000))
 def test_any_record_becomes_valid_json_within_the_limit(message, value, limit):

@@ -12,6 +12,8 @@ import pytest
 from millstream import Consumer, Producer
 from millstream.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 _START = """
 import atexit, logging, logging.config, multiprocessing, os, signal, sys, threading, time
 from millstream.logging import MillstreamHandler
@@ -100,6 +102,7 @@ def test_a_line_that_is_logged_after_logging_has_shut_down_at_exit_is_delivered(
     assert program.messages() == ["first", "last"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("spool", [False, True])
 def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program, spool):
     code = """
@@ -118,6 +121,7 @@ def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program
     assert program.messages() == (["first", "unclosed"] if spool else ["first"])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("spool", [False, True])
 def test_an_outage_delays_the_exit_once_and_not_for_every_late_line(tmp_path, spool):
     before = "import atexit\natexit.register(lambda: [logging.info(n) for n in range(1, 500)])"
@@ -199,6 +203,7 @@ def test_a_forked_child_leaves_the_parents_lines_to_the_parent_under_gevent(prog
     assert sorted(program.messages()) == ["child", "delivered", "parent", "waiting"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
 def test_workers_deliver_their_lines_however_they_end(program, method):
     code = """
@@ -392,6 +397,7 @@ def test_threads_and_signal_handlers_lose_no_line_even_while_the_handler_closes(
     assert main == thread == sorted(closing) == list(range(1000))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("connected", [False, True])
 def test_spooled_lines_survive_kill_9(tmp_path, connected):
     code = """

@@ -195,6 +195,7 @@ def test_the_service_defaults_to_the_name_of_the_application(command, expected, 
     assert find_service(None) == expected
 
 
+@pytest.mark.slow
 def test_python_m_names_the_module_even_while_its_package_is_imported(tmp_path):
     code = f"from {service.__name__} import find_service\nprint(find_service(None))"
     (tmp_path / "shop").mkdir()

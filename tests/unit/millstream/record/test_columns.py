@@ -22,6 +22,8 @@ from millstream.record import (
 from millstream.record.wire import encode_varint
 from millstream.v1 import record_pb2
 
+pytestmark = pytest.mark.slow
+
 CELL = st.one_of(st.none(), st.just(b""), st.binary(max_size=20))
 HEADER = st.tuples(st.text(max_size=5), st.one_of(st.none(), st.binary(max_size=5)))
 

@@ -13,6 +13,8 @@ from millstream.record import (
 )
 from millstream.record.compression import LZ4, require_codec
 
+pytestmark = pytest.mark.slow
+
 CODECS = sorted(CODEC_NUMBERS.values())
 REAL = [number for number in CODECS if number]
 

@@ -19,6 +19,8 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
 
+pytestmark = pytest.mark.slow
+
 ID = images.topic_id(7)
 SEEDS = range(60)
 NAMES = (

@@ -57,18 +57,19 @@ def functions_that_pickle() -> set[str]:
     return found
 
 
-@pytest.mark.parametrize("path", SHIPPED, ids=lambda path: "/".join(path.parts[-3:]))
-def test_no_released_package_can_unpickle_or_run_data(path: Path):
+def test_no_released_package_can_unpickle_or_run_data():
     """PySyncObj unpickles the messages of its peers. This flaw has no CVE."""
-    if not UNSAFE_WORDS.search(path.read_text()):  # parsing every file would take long
-        return
-    assert not UNSAFE & {name.split(".")[0] for name in imported(path)}
-    calls = {
-        node.func.id
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)
-    }
-    assert not UNSAFE_CALLS & calls
+    # Parsing every file would take long, and an unsafe file has to contain one of these words.
+    suspects = [path for path in SHIPPED if UNSAFE_WORDS.search(path.read_text())]
+    assert suspects
+    for path in suspects:
+        assert not UNSAFE & {name.split(".")[0] for name in imported(path)}, path
+        calls = {
+            node.func.id
+            for node in ast.walk(ast.parse(path.read_text()))
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)
+        }
+        assert not UNSAFE_CALLS & calls, path
 
 
 def test_the_search_covers_every_package():
@@ -124,6 +125,7 @@ def test_pickled_pieces_and_forwarded_commands_are_never_sent():
         assert pysyncobj_messages.from_pysyncobj({"type": kind}) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", sorted(set(range(2, 256)) - {KIND_MEMBERSHIP}))
 def test_command_of_another_kind_is_refused(kind):
     with pytest.raises(MalformedMessage):

@@ -8,6 +8,8 @@ from tests.fakes.manifests import FOLDER
 from tests.sql.archives import write_eventful_topic, write_new_topic
 from tests.sql.recipes import query_with_duckdb
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def store(tmp_path):

@@ -107,6 +107,7 @@ def test_more_users_than_fit_into_one_entry_are_imported():
     assert imported(plan_of(image)).security == image.security
 
 
+@pytest.mark.slow
 def test_the_largest_topic_with_five_replicas_fits_into_one_entry():
     node_ids, count, big = list(range(1001, 1006)), RESTORES.topic_partition_count_max, 10**12
     topic = {"name": "wide", "topic_id": ORDERS, "min_isr": 1, "flush_mode": "fsync"}

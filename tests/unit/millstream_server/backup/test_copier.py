@@ -260,6 +260,7 @@ async def change(world, random, erased):
             world.append(random.randint(1, 4))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 async def test_backup_matches_a_randomly_changing_log_after_every_collection(world, seed):
     random, erased = Random(seed), set()

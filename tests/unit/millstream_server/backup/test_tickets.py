@@ -4,6 +4,8 @@ import asyncio
 from contextlib import asynccontextmanager
 from random import Random
 
+import pytest
+
 from millstream_server.backup.format.names import new_stem
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import is_collectable
@@ -55,6 +57,7 @@ async def back_up(store, *, may_die=True):
         store.data -= old.difference(names_of(newest))
 
 
+@pytest.mark.slow
 async def test_the_newest_point_stays_complete_and_a_lone_run_deletes_all_garbage():
     for seed in range(100):
         store = UnevenStore(seed)

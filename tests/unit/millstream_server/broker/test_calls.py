@@ -433,6 +433,7 @@ async def test_a_position_that_says_what_it_is_not_is_refused(
         assert answer.answers[0].error == errors_pb2.ERROR_REASON_INVALID_REQUEST
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [True, False])
 async def test_stock_clients_can_take_what_compressed_topics_hold(
     pair: tuple[BrokerNode, BrokerNode], text: bool

@@ -126,6 +126,7 @@ def test_a_consumer_reads_the_records_of_its_isolation_level(cluster, config, ex
         assert consumer.position(place) == consumer.end_offsets([place])[place] == end
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "expected"),
     [(Producer.commit_transaction, ["open", "behind"]), (Producer.abort_transaction, ["behind"])],

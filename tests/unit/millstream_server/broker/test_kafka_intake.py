@@ -23,6 +23,8 @@ from tests.fakes.kafka_batches import (
     taken_in,
 )
 
+pytestmark = pytest.mark.slow
+
 THREE = [Sent(b"%d" % number * 30, time_ms=NOW_MS + number) for number in range(3)]
 GOOD = kafka_batch(THREE)
 

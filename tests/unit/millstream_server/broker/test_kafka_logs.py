@@ -326,6 +326,7 @@ async def test_producers_of_grpc_may_not_send_kafka_batches(broker):
     assert refusal.reason == "UNSUPPORTED"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("credit", [100, 30_000, MIB])
 @pytest.mark.parametrize("configs", [{}, {"flush_mode": "page_cache", "compression_type": "zstd"}])
 async def test_the_fetch_stream_converts_and_charges_what_it_sends(broker, credit, configs):

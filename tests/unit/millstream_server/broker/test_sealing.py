@@ -19,6 +19,8 @@ from tests.fakes.sealing_worker import UnreliableWorker
 from tests.sealing import until_sealed
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 CONFIG = with_config(seal_ms=40, upkeep_interval_ms=10)
 LINES = [b"level=info request %d was served without any delay" % number for number in range(1000)]

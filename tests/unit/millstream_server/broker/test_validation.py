@@ -197,6 +197,7 @@ def test_records_that_take_no_bytes_are_bounded() -> None:
 _NUMBERS = st.lists(st.integers(0, 6) | st.integers(0, (1 << 32) - 1), max_size=4)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(_NUMBERS, _NUMBERS, _NUMBERS, _NUMBERS, _NUMBERS, _NUMBERS)
 def test_what_passes_can_be_decoded(

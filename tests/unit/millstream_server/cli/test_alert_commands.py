@@ -20,6 +20,8 @@ from millstream_server.cli.main import main
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 FILE = """
 destinations:
 - {name: chat, kind: slack, urlEnv: CHAT_URL}

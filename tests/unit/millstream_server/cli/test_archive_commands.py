@@ -13,6 +13,8 @@ from millstream_server.cli.main import main
 from tests.tiered_topics import RECORDS, TieredTopic, archive_settings
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 NAMES = (f"logs.t{number}" for number in count())
 
 

@@ -88,6 +88,7 @@ def test_the_sdk_limits_the_uncompressed_size_of_the_batches_in_one_call(servers
         assert sum(map(len, consumer.consume_batches(10))) in (1, 2, 3)
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_stops_consume_quietly_and_commits_nothing(servers):
     reading, writing = os.pipe()
     os.close(reading)

@@ -9,6 +9,8 @@ import pytest
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster():

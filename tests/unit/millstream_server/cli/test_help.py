@@ -31,6 +31,7 @@ def help_of(capsys, monkeypatch):
     return help_of
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("columns", [80, 120])
 def test_help_fits_the_terminal_and_shows_no_python_types(help_of, columns):
     for path in COMMANDS:

@@ -8,6 +8,8 @@ import pytest
 
 from millstream_server.local_cluster import ReservedPorts
 
+pytestmark = pytest.mark.slow
+
 _COMMANDS = "millstream_server.cli.commands."
 _RUN_AND_LIST_MODULES = """
 import json, sys
@@ -75,6 +77,7 @@ def test_serve_imports_no_other_command_and_no_client(tmp_path):
     }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("role", _MODULES_BY_ROLE)
 def test_a_node_imports_only_its_roles(role, tmp_path):
     node = ["--data", str(tmp_path), "--roles", role, "--cluster-id", "lazy"]

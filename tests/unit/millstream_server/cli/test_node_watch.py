@@ -9,6 +9,8 @@ import pytest
 from millstream_server.cli.local.node_watch import NodeWatch
 from millstream_server.local_cluster import LocalCluster, plan_cluster
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def cluster(tmp_path):

@@ -10,6 +10,8 @@ import pytest
 from tests.fakes.broker import FakeCluster, Fault
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 # The command, with short periods, and with an SDK whose records expire almost at once by default.
 PROGRAM = """
 import signal, sys

@@ -19,6 +19,8 @@ from millstream_server.runtime.system.production import SystemClock
 from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 DAY_MS = 86_400_000
 LOGS = TopicPartition("logs", 0)
 # Once sealed, the records of these tests would fit within any size limit.
@@ -135,6 +137,7 @@ def test_a_new_broker_applies_the_size_limit_that_the_cluster_remembers(operator
         wait_until(operator.start_offset, "the deletion")
 
 
+@pytest.mark.full
 def test_a_setting_that_is_forgotten_or_mistyped_before_it_was_remembered_deletes_nothing(operator):
     operator.write_long_ago(30 * DAY_MS, log_retention_ms=90 * DAY_MS, metadata_version_max=5)
     for version, remedy in ((5, "finish the upgrade"), (0, "7d instead of no limit")):

@@ -18,6 +18,8 @@ from millstream_server.cli.local.sample.traffic import EXAMPLE_REQUEST_ID, sampl
 from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 NOW_MS = 1_800_000_000_000
 HOUR_MS = 3_600_000
 

@@ -4,6 +4,10 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 # Simulates an install without the extra: importing this library fails.
 _WITHOUT = """
 import sys

@@ -21,6 +21,8 @@ from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 HOUR_MS = 3_600_000
 UNCOMMITTED = "--isolation-level read_uncommitted"
 

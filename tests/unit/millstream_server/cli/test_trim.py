@@ -18,6 +18,8 @@ from millstream_server.storage.log.segment_trim import SegmentTrimmer
 from millstream_server.testing import Cluster
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 NAMES = (f"t{number}" for number in count())
 
 

@@ -107,6 +107,7 @@ async def test_a_second_process_with_a_live_node_id_is_refused() -> None:
         assert first.view.in_session()
 
 
+@pytest.mark.slow
 async def test_a_disk_that_cannot_keep_the_epoch_at_first_does_not_end_the_session_for_good() -> (
     None
 ):

@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,8 @@ from millstream_server.coordinator.groups.handlers.assignors import (
 )
 from millstream_server.coordinator.groups.state.records import Partitions
 from millstream_server.coordinator.groups.state.topics import TopicInfo
+
+pytestmark = pytest.mark.slow
 
 A, B, C = (bytes([number]) * 16 for number in (1, 2, 3))
 Topics = dict[bytes, TopicInfo]

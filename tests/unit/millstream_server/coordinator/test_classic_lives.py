@@ -77,6 +77,7 @@ class Member:
         return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(60))
 def test_members_get_what_the_leader_of_their_generation_gave_them_and_the_group_settles(seed):
     random, shard, told = Random(seed), ClassicShard(), {}

@@ -14,6 +14,8 @@ from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.kafka_messages import MODULES, RandomMessages
 from tests.kafka.schemas import versions
 
+pytestmark = pytest.mark.slow
+
 every_request = pytest.mark.parametrize("name", MODULES)
 
 

@@ -11,11 +11,14 @@ from tests.fakes.kafka_groups import KafkaGroup
 from tests.fakes.kafka_messages import RandomMessages
 from tests.kafka.schemas import NEWEST_VERSIONS, versions
 
+pytestmark = pytest.mark.slow
+
 _EACH = 60
 _NAMES = ("", "1", "logs", "logs", "größe", "long" * 100, "__consumer_offsets")
 _WORDS = (*_NAMES, "__transaction_state", "Ongoing", "cleanup.policy", "compact", "flush.ms")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", NEWEST_VERSIONS)
 def test_no_handler_fails(name):
     requests = [request for request, _ in versions(name).values()]

@@ -21,6 +21,8 @@ from millstream_server.local_cluster.supervisor import (
     UnknownNodeError,
 )
 
+pytestmark = pytest.mark.slow
+
 # Creates one file when it is ready, and another one when it stops gracefully.
 PROGRAM = """
 import pathlib, signal, sys

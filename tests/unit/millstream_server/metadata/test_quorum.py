@@ -16,6 +16,8 @@ from tests.fakes.metadata_cluster import CLUSTER_ID
 from tests.fakes.metadata_quorum import Quorum
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def quorum(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Quorum]:

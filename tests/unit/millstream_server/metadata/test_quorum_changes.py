@@ -14,6 +14,8 @@ from tests.fakes.metadata_quorum import Quorum
 from tests.fakes.raft_cluster import NodeStopped, stop_node
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 ADD, REMOVE, MOVE = public.QUORUM_CHANGE_ADD, public.QUORUM_CHANGE_REMOVE, public.QUORUM_CHANGE_MOVE
 
 

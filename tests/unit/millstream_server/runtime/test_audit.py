@@ -20,6 +20,8 @@ from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.services import PUBLIC_SERVICES, with_handlers
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 METHODS = {method.name: method for one in PUBLIC_SERVICES for method in one.descriptor.methods}
 CHANGING = {
     name

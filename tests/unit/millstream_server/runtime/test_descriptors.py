@@ -3,10 +3,13 @@
 import subprocess
 import sys
 
+import pytest
 from structlog.testing import capture_logs
 
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.platform import open_descriptors
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import resource

@@ -6,9 +6,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import millstream_metadata
 import millstream_raft
 import millstream_server
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import logging, structlog

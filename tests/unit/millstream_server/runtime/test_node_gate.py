@@ -28,6 +28,8 @@ from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of, with_handlers
 
+pytestmark = pytest.mark.slow
+
 CLUSTER = "logs"
 
 

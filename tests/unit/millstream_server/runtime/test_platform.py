@@ -14,6 +14,8 @@ import pytest
 from millstream_server.runtime.system.platform import SESSION_CLOCK
 from tests.fakes.macos import FakeMac
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[4]
 PRODUCT = ("services/millstream_server", "metadata_raft", "protos/python", "client_sdk/python")
 ALLOWED = {

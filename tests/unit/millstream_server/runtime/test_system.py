@@ -132,6 +132,7 @@ async def test_posted_callbacks_run_on_the_loop_while_the_job_is_running() -> No
     executor.close()
 
 
+@pytest.mark.slow
 def test_monotonic_time_includes_suspension_of_the_machine() -> None:
     """Runs in a time namespace whose boot time is a day ahead of its monotonic clock, as on a
     machine that was suspended for a day."""

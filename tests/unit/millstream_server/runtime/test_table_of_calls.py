@@ -203,6 +203,7 @@ def test_every_row_that_clients_may_call_has_a_sample() -> None:
     assert {method for method, *_ in SAMPLES} == SERVICE_OF.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "fields", "operation", "resources"), SAMPLES)
 def test_a_row_names_the_operation_and_the_resources_of_a_request(
     method: str, fields: dict[str, Any], operation: str, resources: list[Resource]

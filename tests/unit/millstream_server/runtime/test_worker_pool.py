@@ -12,6 +12,8 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.runtime.system.worker_process import LENGTH
 from tests.waiting import LIMIT_S, until
 
+pytestmark = pytest.mark.slow
+
 # Sleeps for as many seconds as the task says, and returns its process id.
 WORKER = """
 import os, time

@@ -15,6 +15,8 @@ from millstream_server.storage.sealed.jobs import FindErasedJob, VerifyJob
 from tests.fakes.sealed_files import Batches, Disk, random_batches, replayed, rows_in
 from tests.fakes.stored_batches import covered, framed
 
+pytestmark = pytest.mark.slow
+
 
 def offsets(start, end, leader_epoch=1):
     return ErasedOffsets([ErasedRun(start, end, leader_epoch)])

@@ -18,6 +18,8 @@ from tests.fakes.memory_files import Fault
 from tests.fakes.sealed_files import Batches, Disk, random_batches, rows_in
 from tests.fakes.stored_batches import framed
 
+pytestmark = pytest.mark.slow
+
 BATCHES = Batches().add([b"level=info a", b"\xff"], [b"k", None], [0, 4], [[("h", b"v")], []])
 BATCHES.add([b"level=warn b"])
 
@@ -37,6 +39,7 @@ def flips(disk, path):
         yield position
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["outline", "parquet"])
 def test_any_flipped_byte_is_detected_and_never_yields_other_records(kind):
     disk = Disk()

@@ -26,6 +26,8 @@ from tests.fakes.kafka_batches import read_by_kafka
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk, random_batches, replayed, rows_in
 from tests.fakes.stored_batches import covered, framed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(12)
 MIB = 1024 * 1024
 
@@ -106,6 +108,7 @@ def test_a_placeholder_cannot_be_decoded_as_records():
         rows_in(disk.outline(disk.seal(Batches().add([b"line"]))))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("by_append", [False, True])
 def test_a_trickle_from_many_producers_ends_up_as_compact_as_a_bulk_load(by_append):
     lines, bulk, trickle = log_lines(6000), Batches(), Batches()
@@ -128,6 +131,7 @@ def test_a_trickle_from_many_producers_ends_up_as_compact_as_a_bulk_load(by_appe
         assert 0 <= header.append_timestamp_ms - (NOW_MS + 50 * header.base_offset) < 1000
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("attributes", [0, ZSTD, ATTRIBUTE_KAFKA, ATTRIBUTE_KAFKA | ZSTD])
 @pytest.mark.parametrize("size", [3 * MIB, BATCH_BYTES_MAX - 200])
 def test_a_large_batch_does_not_grow(attributes, size):
@@ -192,6 +196,7 @@ def test_an_undecodable_batch_stays_unchanged_and_is_listed_in_the_manifest(faul
     assert not disk.open(disk.rewrite(source, start_offset=4)).manifest.undecodable
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_sealed", [False, True])
 @pytest.mark.parametrize("is_committed", [False, True])
 @pytest.mark.parametrize("attributes", [0, ATTRIBUTE_KAFKA])

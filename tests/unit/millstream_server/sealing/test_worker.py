@@ -5,10 +5,14 @@ import subprocess
 import sys
 from random import Random
 
+import pytest
+
 from millstream_server.runtime.system.worker_process import LENGTH
 from millstream_server.storage.sealed import jobs
 from tests.fakes.sealed_files import random_batches, rows_in, unframed
 from tests.fakes.stored_batches import framed
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_worker_survives_a_failed_job_seals_fills_and_exits_with_its_socket(tmp_path):

@@ -28,6 +28,7 @@ def offsets(appender):
     return [offset for offset, _, _ in rows_of(appender.log)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch_size", [1, 2, 3])
 def test_exactly_the_newest_record_of_each_key_remains_wherever_it_is(batch_size):
     for keys in product((b"a", b"b"), repeat=6):

@@ -14,6 +14,8 @@ from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=2000)
 PAGE_CACHE = LogConfig(preallocate_bytes=0, flush_mode=FlushMode.PAGE_CACHE)
 RECORDS = 60

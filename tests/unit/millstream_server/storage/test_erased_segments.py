@@ -11,6 +11,8 @@ from tests.fakes.sealed_logs import append_lines, crashes_during, reopened, seal
 from tests.fakes.sealing import run_plan, seal
 from tests.fakes.storage import Appender
 
+pytestmark = pytest.mark.slow
+
 
 def erase(log, offset):
     log.sealer.roll()
@@ -21,6 +23,7 @@ def erase(log, offset):
         assert run_plan(log, plan)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("offset", [3, 11], ids=["sealed", "active"])
 def test_an_erasure_completes_after_a_crash_at_any_step(offset):
     appender = sealed_log(1)

@@ -20,6 +20,8 @@ from tests.fakes.sealing import seal
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch
 from tests.fakes.transactional_logs import marker, transactional
 
+pytestmark = pytest.mark.slow
+
 EPOCHS = ((1, 0), (2, 10), (3, 20), (4, 30))
 
 
@@ -64,6 +66,7 @@ def test_an_eviction_removes_whole_segments_and_keeps_the_start_offset():
     assert stray_files(appender) == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("end", [20, 40])
 def test_a_crash_during_an_eviction_loses_no_state(end):
     appender = log_of()
@@ -147,6 +150,7 @@ def test_corrupt_checkpoints_do_not_raise_the_start_offset(names, end):
     assert (offsets(log), log.epochs.entries) == ((3, end, 40), ((1, 3), *EPOCHS[1:]))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("segments", "evicted"), [(0, 0), (2, 0), (2, 10), (2, 20)])
 def test_a_crash_while_a_follower_skips_evicted_records_leaves_either_log(segments, evicted):
     leader, follower = log_of(), log_of(segments)

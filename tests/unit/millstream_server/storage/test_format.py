@@ -79,6 +79,7 @@ def test_the_bytes_written_are_the_golden_ones() -> None:
     assert segment == (GOLDEN / "first.segment").read_bytes()
 
 
+@pytest.mark.slow
 def test_protoc_reads_a_segment() -> None:
     pytest.importorskip("grpc_tools")
     text = protoc_text((GOLDEN / "first.segment").read_bytes())

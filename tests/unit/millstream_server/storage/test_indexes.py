@@ -16,6 +16,8 @@ from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIn
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
 
+pytestmark = pytest.mark.slow
+
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=4000, index_interval_bytes=250)
 
 

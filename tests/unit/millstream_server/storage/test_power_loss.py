@@ -9,6 +9,8 @@ from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.transactional_logs import committed_rows, marker, transactional
 
+pytestmark = pytest.mark.slow
+
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=6000, index_interval_bytes=600)
 
 
@@ -39,6 +41,7 @@ def run_until_power_loss(seed: int) -> None:
         expected = found
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("first_seed", range(0, 120, 20))
 def test_fsync_mode_keeps_every_acknowledged_batch(first_seed: int) -> None:
     for seed in range(first_seed, first_seed + 20):

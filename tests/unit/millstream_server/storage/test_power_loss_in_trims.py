@@ -16,6 +16,8 @@ from tests.fakes.trimming import (
     with_lines,
 )
 
+pytestmark = pytest.mark.slow
+
 CHANGES = ("write", "truncate", "sync", "rename", "remove", "sync_directory")
 
 
@@ -41,6 +43,7 @@ def is_interrupted(appender, start, step):
     return False
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_full", [False, True])
 @pytest.mark.parametrize(("earlier", "start"), [(0, 60), (0, 65), (62, 65), (3, 60)])
 def test_a_power_loss_at_any_step_of_a_trim_keeps_the_retained_records(earlier, start, is_full):

@@ -17,6 +17,8 @@ from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import Appender, make_batch
 
+pytestmark = pytest.mark.slow
+
 PAGE_CACHE = LogConfig(preallocate_bytes=0, flush_mode=FlushMode.PAGE_CACHE, segment_bytes=4096)
 
 
@@ -243,6 +245,7 @@ def test_a_kill_at_any_step_of_restarting_a_log_does_not_change_what_recovery_fi
     assert found == {(11, 11, (EpochStart(4, 11),), appender.log.key)}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [None, 1, 2, 3])
 @pytest.mark.parametrize(
     ("start", "job"),
@@ -280,6 +283,7 @@ def test_rule_34_a_stop_during_a_cut_never_makes_a_healthy_log_count_as_rotten(
             break
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("offset", [12, 50])
 @pytest.mark.parametrize("seed", [None, *range(6)])
 def test_rule_7_wherever_a_restart_is_killed_the_log_ends_no_earlier_than_before(

@@ -86,6 +86,7 @@ def test_a_log_whose_folder_was_lost_is_not_seeded_again(original):
     assert not reopened(target).directory.is_new(original.log.key)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sealed", [False, True])
 def test_a_crash_while_prepending_never_reveals_an_aborted_record(original, is_sealed):
     target = seed(Appender(), original)

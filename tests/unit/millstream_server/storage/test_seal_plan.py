@@ -87,6 +87,8 @@ def test_a_log_that_always_has_a_backlog_is_merged_too(size: int, files_max: int
     assert log.files_max <= files_max
 
 
+@pytest.mark.slow
+@pytest.mark.sampled
 @pytest.mark.parametrize("size_max", [400, 100_000])
 def test_a_trickle_of_two_months_ends_in_one_file_per_segment_ms(size_max: int) -> None:
     log, random = PlannedLog(), Random(size_max)

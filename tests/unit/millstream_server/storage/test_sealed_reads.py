@@ -19,6 +19,8 @@ from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender
 from tests.fakes.transactional_logs import committed_rows, marker, replicated, transactional
 
+pytestmark = pytest.mark.slow
+
 _BATCH_BYTES = 300_000
 
 

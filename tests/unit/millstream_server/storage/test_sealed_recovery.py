@@ -22,6 +22,8 @@ from tests.fakes.sealed_logs import (
 from tests.fakes.sealing import AT_ONCE, run_plan, seal
 from tests.fakes.storage import TOPIC_ID, Appender
 
+pytestmark = pytest.mark.slow
+
 
 def rewrite(log: Log, kind: RewriteKind) -> None:
     if kind is RewriteKind.SEAL:
@@ -35,6 +37,7 @@ def rewrite(log: Log, kind: RewriteKind) -> None:
     assert run_plan(log, plan)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["SEAL", "MERGE", "TRIM", "UNSEAL"])
 def test_a_crash_during_a_rewrite_loses_nothing(kind: str) -> None:
     appender = sealed_log(4 if kind == "MERGE" else 2)
@@ -47,6 +50,7 @@ def test_a_crash_during_a_rewrite_loses_nothing(kind: str) -> None:
         assert rows_of(again.log) in (rows, rows[appender.log.start_offset :])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("offset", [0, 2, 11])
 def test_a_crash_during_a_truncation_leaves_a_prefix_that_accepts_appends(offset: int) -> None:
     appender = sealed_log(2)

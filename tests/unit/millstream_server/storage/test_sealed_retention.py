@@ -10,6 +10,8 @@ from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.trimming import retain
 
+pytestmark = pytest.mark.slow
+
 MB = 10**6
 
 
@@ -30,6 +32,7 @@ def appender(files):
     return Appender(files.copy())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("retention_ms", "kept_records", "start"),
     [

@@ -34,6 +34,8 @@ from tests.fakes.sealing import AT_ONCE, run_plan, seal
 from tests.fakes.storage import TOPIC_ID, Appender
 from tests.fakes.transactional_logs import committed_rows, marker, replicated, transactional
 
+pytestmark = pytest.mark.slow
+
 
 def test_sealed_files_replace_the_segment_and_count_as_the_size_of_the_log() -> None:
     appender = Appender()
@@ -223,6 +225,7 @@ CHANGES: dict[str, Callable[[Appender], object]] = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("moment", range(3))
 @pytest.mark.parametrize("policy", [UNMERGED, SealPolicy(seals=False)], ids=["merge", "seal"])
 @pytest.mark.parametrize("change", CHANGES)

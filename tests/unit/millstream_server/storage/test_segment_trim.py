@@ -17,6 +17,8 @@ from tests.fakes.trimming import (
     with_lines,
 )
 
+pytestmark = pytest.mark.slow
+
 MIB = 1024 * 1024
 COUNT = 80
 
@@ -62,6 +64,7 @@ def test_records_above_the_high_watermark_stay():
     assert appender.log.start_offset <= 10
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kept", [30, 60])
 def test_a_full_disk_keeps_all_records_within_the_limit(kept):
     appender = filled(kept * 100_000)

@@ -53,6 +53,7 @@ def read_until_the_end(log: Log, seed: int) -> int:
             return verified
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", list(FlushMode))
 async def test_reads_are_correct_during_appends_rolls_and_retention(
     tmp_path: Path, mode: FlushMode

@@ -30,6 +30,8 @@ from tests.fakes.transactional_logs import (
     transactional,
 )
 
+pytestmark = pytest.mark.slow
+
 # Producers with odd ids use Kafka's protocol, and keep their epoch and their sequence numbers.
 PRODUCERS = (1, 2, 3, 4)
 STEPS = 160
@@ -288,6 +290,7 @@ class SealingWorld(World):
         assert [offset for offset in parquet_offsets(self.appender) if offset >= start] == sealed
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("first_seed", range(0, 40, 10))
 def test_readers_see_exactly_the_committed_records(first_seed: int) -> None:
     seen: Counter[str] = Counter()

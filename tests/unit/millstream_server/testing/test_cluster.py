@@ -11,6 +11,8 @@ from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 from millstream_server.runtime.network.addresses import split_address
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ["pytester"]
 P0 = TopicPartition("logs", 0)
 

@@ -11,6 +11,8 @@ import pytest
 from millstream import Admin, Consumer, InvalidCommitOffsetError, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 
+pytestmark = pytest.mark.slow
+
 PLACE = TopicPartition("work", 0)
 
 

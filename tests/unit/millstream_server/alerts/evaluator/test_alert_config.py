@@ -8,6 +8,8 @@ import pytest
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.settings import broker_config
 
+pytestmark = pytest.mark.slow
+
 
 def console_url(**settings):
     named = {f"console.{name}": value for name, value in settings.items()}

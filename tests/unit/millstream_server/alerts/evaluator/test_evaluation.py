@@ -17,6 +17,8 @@ from millstream_server.runtime.text.time_formats import format_timestamp
 from tests.fakes.webhook import Webhook
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 HOUR_MS = 3_600_000
 NUMBERS = count()
 

@@ -12,6 +12,8 @@ from millstream_server.alerts.storage import ledger
 from millstream_server.alerts.storage.history_lines import event_in
 from tests.fakes.alert_world import START_MS, Crash, World
 
+pytestmark = pytest.mark.slow
+
 GOLDEN = Path(__file__).parent / "golden"
 KINDS = ("threshold", "silence", "new_pattern")
 TEXTS = ("Disk is full", "Connection refused", "Payment was declined")

@@ -16,6 +16,8 @@ from millstream_server.archive.store.probe import probe
 from tests.fakes.store_proxy import StoreProxy, error_response, response
 from tests.waiting import LIMIT_S, until
 
+pytestmark = pytest.mark.slow
+
 LARGE = bytes(SINGLE_REQUEST_BYTES_MAX + 1)
 
 

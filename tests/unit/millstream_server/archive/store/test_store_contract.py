@@ -20,6 +20,8 @@ from millstream_server.archive.store.opening import open_store
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.memory_store import MemoryStore
 
+pytestmark = pytest.mark.slow
+
 SIZES = [1000, SINGLE_REQUEST_BYTES_MAX + 1]
 
 

@@ -6,6 +6,8 @@ from msgspec.structs import replace
 from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 def topic_keys(brokers) -> list[str]:
     return [key for key in brokers.keys(brokers.folder.root) if "/presence/" not in key]

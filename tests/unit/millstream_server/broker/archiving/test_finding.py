@@ -38,6 +38,7 @@ async def test_aborted_and_open_transactions_are_found_in_every_tier(brokers, mo
     assert await find(brokers, "value", since_ms=1 << 50) == ([], [])
 
 
+@pytest.mark.slow
 async def test_matches_beyond_the_limit_of_one_scan_are_found(brokers):
     batch = batch_of(*[b"secret", b"other"] * 5_000)
     await produce(brokers.leader, produce_request(brokers.key[0], batch))

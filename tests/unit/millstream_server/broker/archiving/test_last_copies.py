@@ -10,6 +10,8 @@ from millstream_server.broker.monitoring.own_archive import archive_report
 from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 def key_of(brokers, index=0, part="parquet") -> str:
     return brokers.folder.key(brokers.segments()[index][part]["name"])

@@ -11,6 +11,8 @@ from millstream_server.broker.archiving.set_aside import SET_ASIDE
 from tests.fakes.archiving_brokers import TOPIC, ArchivingBrokers
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 def lists(brokers) -> list[str]:
     return [key for key in brokers.keys(brokers.folder.published_path) if key.endswith(SET_ASIDE)]

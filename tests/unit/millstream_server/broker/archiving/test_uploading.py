@@ -7,6 +7,8 @@ import pytest
 from tests.fakes.archiving_brokers import NEVER_MS
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 def corrupt(path: str) -> bytes:
     """Flip a bit of a file, and return its former content."""

@@ -15,6 +15,8 @@ from tests.fakes.sealing_worker import UnreliableWorker
 from tests.sealing import until_sealed
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 MB = 10**6
 LIMIT = 2 * MB
 RETENTION = {"retention.bytes": str(LIMIT)}
@@ -88,6 +90,7 @@ async def assert_nothing_deleted(node):
     assert node.replica("logs").log.start_offset == 0
 
 
+@pytest.mark.full
 async def test_a_new_replica_above_its_limit_waits_and_deletes_nothing(
     start_broker, metadata, monkeypatch
 ):
@@ -104,6 +107,7 @@ async def test_a_new_replica_above_its_limit_waits_and_deletes_nothing(
     await assert_nothing_deleted(leader)
 
 
+@pytest.mark.full
 async def test_a_new_replica_leaves_space_for_other_partitions_even_if_sealing_is_stuck(
     start_broker, metadata, monkeypatch
 ):
@@ -123,6 +127,7 @@ async def test_a_new_replica_leaves_space_for_other_partitions_even_if_sealing_i
     await until_in_isr(metadata)
 
 
+@pytest.mark.full
 async def test_stuck_sealing_does_not_keep_a_replica_out_of_the_isr(
     start_broker, metadata, monkeypatch
 ):
@@ -143,6 +148,7 @@ async def test_a_follower_in_the_isr_never_waits_for_sealing(start_broker, metad
     assert follower.replica("logs").log.end_offset == 60
 
 
+@pytest.mark.full
 async def test_a_new_leader_with_a_backlog_keeps_the_history(start_broker, metadata):
     await with_history(start_broker)
     configure(metadata, RETENTION)
@@ -154,6 +160,7 @@ async def test_a_new_leader_with_a_backlog_keeps_the_history(start_broker, metad
     await assert_nothing_deleted(follower)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("limit", ["topic", "broker"])
 async def test_a_burst_evicts_history_only_if_it_stays_unsealed(
     start_broker, metadata, monkeypatch, limit

@@ -16,6 +16,8 @@ from tests.fakes.broker_node import batch_of, produce_request, with_config
 from tests.sealing import until_sealed
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 MB = 10**6
 config = partial(with_config, upkeep_interval_ms=10)
 

@@ -17,6 +17,8 @@ from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import batch_of, produce_request, with_config
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 MB = 10**6
 AT_ONCE = {"local.retention.bytes": "0"}
 

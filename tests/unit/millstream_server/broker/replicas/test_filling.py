@@ -158,6 +158,7 @@ async def test_a_failure_other_than_corruption_leaves_the_log_online(node, worke
     assert await fetch_error(node) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("finder", ["consumer", "scrub", "search"])
 @pytest.mark.parametrize("spoil", [flip_a_bit, Path.unlink])
 @pytest.mark.parametrize("file", ["parquet", "outline"])

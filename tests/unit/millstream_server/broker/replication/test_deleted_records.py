@@ -321,6 +321,7 @@ async def three_everywhere(nodes: list[BrokerNode]) -> None:
     await until(lambda: nodes[1].replica("logs").state.high_watermark == 3)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("is_new", cases([False, True], default=[True]))
 async def test_what_many_producers_had_sent_does_not_stop_replication(
     nodes: list[BrokerNode], metadata: FakeMetadata, is_new: bool

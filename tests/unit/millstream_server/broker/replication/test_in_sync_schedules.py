@@ -6,6 +6,7 @@ Whatever happens, nothing counts as committed that a member of the controller's 
 
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -14,6 +15,8 @@ from msgspec.structs import replace
 from millstream_metadata.image import PartitionState
 from millstream_server.broker.replicas.partition import Partition
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
+
+pytestmark = pytest.mark.slow
 
 LEADER, FOLLOWERS = 1, (2, 3)
 LAG_MS = 100

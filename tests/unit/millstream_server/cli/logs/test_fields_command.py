@@ -20,6 +20,8 @@ from millstream_server.cli.logs.rendering.fields import overview
 from millstream_server.cli.logs.rendering.terminal_text import painted
 from millstream_server.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def address():

@@ -134,6 +134,7 @@ JSON_VALUES = st.recursive(
 NAMES = st.sampled_from(("message", "level", "service", "exception", "attributes", "time", "x"))
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.binary() | st.dictionaries(NAMES, JSON_VALUES), TEXT.filter(bool), st.integers(1, 99))
 def test_any_record_becomes_safe_text_and_one_line_of_json(value, match, width):

@@ -36,6 +36,7 @@ def run(address, capfd):
     return run
 
 
+@pytest.mark.slow
 def test_a_pipe_receives_a_json_line_for_each_pattern(run):
     code, out, err = run()
     placed, failed = map(json.loads, out.splitlines())

@@ -18,6 +18,8 @@ from millstream import Admin, NewTopic, Producer, SearchFailure, SearchHit, Sear
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 NOON_MS = 1_769_857_200_000  # 2026-01-31 12:00 CET
 LINES = 300
 

@@ -33,6 +33,7 @@ def run(address, capfd):
     return run_search
 
 
+@pytest.mark.slow
 def test_json_lines_have_each_statistic_as_it_was_spelled(run):
     (line,), err = run("--count-by path --stats P95(n),avg(n) --stats max(n) --top 1")
     assert json.loads(line) == {

@@ -12,6 +12,8 @@ from millstream_server.cluster.serving.cluster_watch import ClusterWatch, in_par
 from millstream_server.cluster.session.followed_image import FollowedImage, ImageGapError
 from tests.fakes import metadata_images as images
 
+pytestmark = pytest.mark.slow
+
 
 class History:
     """Images and the entries between them."""

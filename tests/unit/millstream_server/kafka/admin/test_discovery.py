@@ -9,6 +9,8 @@ from millstream.testing import Cluster
 from tests.fakes.kafka_admin import KafkaAdmin
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("version", range(14))
 def test_every_version_lists_brokers_coordinators_and_leaders(cluster, admin, version):

@@ -15,6 +15,8 @@ from tests.fakes.kafka_batches import Sent, kafka_batch, read_by_kafka
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_partitions import ask, results
 
+pytestmark = pytest.mark.slow
+
 ONE = kafka_batch([Sent()], producer_id=9, sequence=0)
 COORDINATOR = 1
 

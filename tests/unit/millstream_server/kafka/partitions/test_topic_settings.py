@@ -16,6 +16,8 @@ from tests.fakes.kafka_batches import MIB, Sent, kafka_batch, kafka_batches_in, 
 from tests.fakes.kafka_partitions import ask
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 OLD_MS = 1_600_000_000_000
 
 

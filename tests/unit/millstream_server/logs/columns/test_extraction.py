@@ -21,6 +21,8 @@ from tests.fakes.disguised_lines import MUTATIONS
 from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 
 def cells_of(field, *texts, headers=()):
     lines = Lines([text.encode() for text in texts], [headers] * len(texts))
@@ -62,6 +64,7 @@ def test_cells_of_odd_lines_equal_the_results_of_the_parser(seed, monkeypatch):
         check_extraction(fields, odd_lines(random, 60))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
 def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
     random = Random(row.name)

@@ -17,6 +17,8 @@ from millstream_server.logs.columns.schema import COLUMNS_MAX, NOTES, columns_fo
 from tests.fakes.odd_lines import FIELDS, odd_lines
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 STANDARD = {"level": "text", "service": "text", "host": "text"}
 
 

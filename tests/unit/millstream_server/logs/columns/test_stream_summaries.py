@@ -20,6 +20,8 @@ from millstream_server.storage.sealed.jobs import VerifyJob
 from tests.fakes.odd_lines import odd_lines
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk
 
+pytestmark = pytest.mark.slow
+
 NAMES = ["app", "service_name", "host", "detected_level", "level", "file", "host_extracted"]
 FIELDS = [label_field(name, or_metadata=both) for name in NAMES for both in (False, True)]
 FIELDS.append(PUSHED_FIELD)

@@ -333,6 +333,7 @@ def test_a_character_that_the_runtime_has_cut_arrives_whole(wrap):
     assert texts(in_parts(wrap, "Größe é".encode("cp1252"), 3)) == ["Größe é"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrap", [None, raw_cri, raw_docker])
 def test_the_pieces_of_a_line_keep_their_id_wherever_reading_resumes(wrap, monkeypatch):
     monkeypatch.setattr(cut_lines, "_HELD_BYTES_MAX", 100_000)

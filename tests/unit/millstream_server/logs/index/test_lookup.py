@@ -19,6 +19,8 @@ from tests.fakes.disguised_lines import MUTATIONS, queries_about
 from tests.fakes.search_index import IDENTITY, Ranges, all_groups, encoded, opened
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 UNRELATED = [b'{"level":"INFO","message":"paid"}']
 WRAPPINGS = (
     *WRAPPERS.values(),
@@ -41,6 +43,7 @@ def raw(text):
     return text.encode("utf-8", "surrogateescape")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
 def test_a_row_group_with_a_matching_line_is_a_candidate(row):
     random, values, hits = Random(row.name), [], 0

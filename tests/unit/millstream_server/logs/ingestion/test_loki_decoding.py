@@ -132,6 +132,7 @@ def test_a_malformed_body_is_rejected(body, is_json, encoding, problem):
     assert raised.value.reason == Reason.INVALID_REQUEST
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encoding", "compress"), [SNAPPY, *COMPRESSORS])
 def test_a_body_may_not_expand_beyond_the_limit(encoding, compress):
     with pytest.raises(ServiceError, match="MiB after decompression"):

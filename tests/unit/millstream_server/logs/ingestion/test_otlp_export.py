@@ -28,6 +28,8 @@ from millstream_server.logs.ingestion.otlp.protobuf_records import plain_records
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
+pytestmark = pytest.mark.slow
+
 TOPIC = "otlp-logs"
 EXPORT = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 

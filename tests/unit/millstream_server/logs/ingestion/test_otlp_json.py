@@ -32,6 +32,8 @@ from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 
+pytestmark = pytest.mark.slow
+
 GOOD = b'{"body": {"stringValue": "good"}}'
 TEXT = st.text('a"\\[]{},é😀\n', max_size=8)
 

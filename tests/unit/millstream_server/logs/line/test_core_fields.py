@@ -14,6 +14,8 @@ from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
 from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 
 def line_of(value):
     text = value if isinstance(value, str) else json.dumps(value)

@@ -18,6 +18,8 @@ from millstream_server.logs.line.levels import LEVEL, level_name
 from millstream_server.logs.line.line_time import line_time_ns
 from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS, check_line
 
+pytestmark = pytest.mark.slow
+
 each_sample = pytest.mark.parametrize("sample", SAMPLES, ids=range(len(SAMPLES)))
 
 
@@ -63,6 +65,7 @@ def test_spliced_samples_raise_no_exception():
         check_line((first[: rng.randrange(120)] + second[rng.randrange(120) :]).encode())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "unit", ["a", "1", " ", "\n", "\t", "\\", '"', "[", "a ", "a.", "a,", "1:", 'a="', "\x1b["]
 )

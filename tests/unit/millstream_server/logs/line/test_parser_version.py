@@ -4,6 +4,8 @@ from functools import cache
 from hashlib import sha256
 from random import Random
 
+import pytest
+
 from millstream_server.logs.columns.cells import cell_of
 from millstream_server.logs.columns.extraction import Lines
 from millstream_server.logs.line.fields import Field
@@ -32,6 +34,7 @@ def test_the_table_of_formats_changes_only_with_the_version_of_the_parser():
     assert digest((rows, LEVELS)) == DIGESTS[PARSER_VERSION][0], "increase PARSER_VERSION"
 
 
+@pytest.mark.slow
 def test_the_results_change_only_with_the_version_of_the_parser():
     random, results, field_named = Random(1), [], cache(Field)
     wrapped = [wrap(text).encode() for wrap in (str, *WRAPPERS.values()) for text in SAMPLE_TEXTS]

@@ -34,6 +34,8 @@ from tests.unit.millstream_server.logs.queries.test_service import (
 )
 from tests.waiting import LIMIT_S, until
 
+pytestmark = pytest.mark.slow
+
 ALL = list(range(40))
 
 
@@ -112,6 +114,7 @@ async def results_of(node, requests):
     return results
 
 
+@pytest.mark.full
 async def test_hits_pages_statistics_fields_and_patterns_do_not_depend_on_the_tier(tiers):
     random = Random(1)
     records = [random_record(random, offset, 0.1) for offset in range(300)]
@@ -200,6 +203,7 @@ async def test_a_cursor_continues_into_the_archive_after_an_outage(evicted):
     assert await evicted.offsets(newest_first=True, cursor=evicted.last.cursor) == (ALL[29::-1], [])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_missing", [False, True])
 @pytest.mark.parametrize("kind", ["parquet", "index"])
 async def test_a_lost_object_is_reported_and_hides_only_its_own_rows(evicted, kind, is_missing):

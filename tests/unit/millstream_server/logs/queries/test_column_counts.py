@@ -29,6 +29,8 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.odd_lines import FIELDS, odd_lines, odd_query
 from tests.fakes.stored_batches import FORMATS, framed, stored_batch
 
+pytestmark = pytest.mark.slow
+
 ALL_TIMES = range(-(1 << 64), 1 << 64)
 SUMMARIZED = ("level", "service")
 SHOP = [b'{"level":"INFO","service":"shop"}', b'{"level":"error","service":"mail"}']

@@ -36,6 +36,7 @@ def offsets_of(runs):
     return [offset for run in runs for offset in range(run.start_offset, run.end_offset)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch_of", [stored_batch, stored_kafka_batch])
 @pytest.mark.parametrize("stored", [UnsealedLog, SealedLog, ArchivedLog])
 async def test_a_scan_separates_the_matches_from_the_further_records(stored, batch_of, tmp_path):

@@ -33,6 +33,7 @@ def test_only_a_time_within_the_millisecond_of_the_record_counts(line, nanos):
     assert nanos_of(line, 9 * 10**18 + 123) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("began_with_old_brokers", [False, True])
 @pytest.mark.parametrize("newest_first", [False, True])
 @pytest.mark.parametrize("seed", range(12))

@@ -12,6 +12,8 @@ from millstream_server.logs.queries.language.patterns import Pattern
 from tests.fakes.disguised_lines import MUTATIONS
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 PIECES = (
     *"aaabbbk1 -:,.|||(())[]^$*+?{}",
     *("(?i)", "(?:", "(?i:", "(?P<a>", "{0}", "{2}", "{1,}", "{0,1}", "{01}", "[ab]", "[^a]"),

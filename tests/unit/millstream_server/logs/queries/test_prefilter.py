@@ -21,6 +21,8 @@ from tests.fakes.disguised_lines import MUTATIONS, queries_about
 from tests.fakes.kafka_batches import NOW_MS
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 WRAPPINGS = (str, *WRAPPERS.values(), lambda text: WRAPPERS["docker"](WRAPPERS["message"](text)))
 every_format = pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
 
@@ -72,6 +74,7 @@ def test_every_set_of_needles_finds_a_line_that_matches(row, monkeypatch):
     assert hits > 300
 
 
+@pytest.mark.sampled
 @every_format
 def test_a_scan_finds_the_same_lines_as_parsing_every_line(row, monkeypatch):
     monkeypatch.setattr(needles, "_DENSE_BYTES", 1)

@@ -141,6 +141,7 @@ def test_letter_case_is_ignored_in_every_script(spellings):
         assert matches(f"a={typed}", {"a": stored}, b"", ())
 
 
+@pytest.mark.full
 def test_every_letter_is_found_by_its_other_cases():
     characters = list(map(chr, range(0x80, 0x20000)))
     assert "".join(c for c in characters if min(fold(c)).isascii()) == FOLDS_TO_ASCII

@@ -21,6 +21,8 @@ from tests.fakes.search_reference import field_of, random_query, random_records,
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 KINDS = ("columnar", "kafka", "compacted")
 CODECS = tuple(CODEC_NUMBERS.values())
 ALL = {"hits_max": 1 << 30, "bytes_max": 1 << 30}

@@ -29,6 +29,8 @@ from tests.fakes.stored_batches import placed, records_in, stored_batch, stored_
 from tests.log_formats import WRAPPERS
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 STEP_MS = 2000
 FIELDS = ("level", "level", "service", "service", "status", "ms", "message", "key", "topic", "none")
 QUERIES = ("", "", "level>=warning", "service=shop", "status>=500", "NOT status=*", "topic=logs")

@@ -19,6 +19,8 @@ from tests.sealing import until_sealed
 from tests.unit.millstream_server.logs.queries.test_service import lines, publish, search, values_of
 from tests.waiting import LIMIT_S, until
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = {"seal_ms": 40, "upkeep_interval_ms": 10, "search_failover_ms": 100}
 VALUES = [b"level=info request number %d" % number for number in range(20)]
 

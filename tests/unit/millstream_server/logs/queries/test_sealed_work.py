@@ -14,6 +14,8 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog
 from tests.fakes.stored_batches import stored_batch
 
+pytestmark = pytest.mark.slow
+
 LINES, FILES, GROUPS_PER_FILE = 9600, 24, 4
 
 
@@ -57,6 +59,7 @@ def reads(monkeypatch):
     return counted
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "hits", "groups_max"),
     [
@@ -137,6 +140,7 @@ def archived(tmp_path_factory, stored):
     return ArchivedLog(tmp_path_factory.mktemp("archived"), stored.batches, group_bytes=21_400)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("asked", "round_trips_max", "percent_max"),
     [

@@ -22,6 +22,8 @@ from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 from tests.fakes.traced_memory import start_tracing
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 both_orders = pytest.mark.parametrize("newest_first", [False, True])
 both_formats = pytest.mark.parametrize("batch_of", [stored_batch, stored_kafka_batch])
 
@@ -111,6 +113,7 @@ async def test_hits_of_partitions_written_at_the_same_time_are_scanned_once(
     assert work["responses"] * partitions <= hits + 3 * partitions
 
 
+@pytest.mark.sampled
 @both_orders
 async def test_a_busy_partition_gets_longer_scans_than_its_quiet_neighbors(newest_first):
     leaders = CountingLeaders([range(10_000), *[(0, 10_000)] * 200], 1000)
@@ -125,6 +128,7 @@ async def test_unordered_hits_are_scanned_at_most_once_for_each_memory_that_they
     assert work["hits"] <= 4 * 4000
 
 
+@pytest.mark.sampled
 @both_orders
 async def test_lines_larger_than_their_share_are_scanned_at_most_twice(newest_first):
     dealt_out = [range(first, 500, 50) for first in range(50)]
@@ -133,6 +137,7 @@ async def test_lines_larger_than_their_share_are_scanned_at_most_twice(newest_fi
     assert work["hits"] <= 2 * 500
 
 
+@pytest.mark.full
 async def test_the_waiting_hits_stay_within_the_memory_limit():
     random, memory_bytes = Random(1), 1 << 20
     unordered = [random.sample(range(1000), 50) for _ in range(20)]
@@ -164,6 +169,7 @@ async def test_ten_hits_of_a_large_batch_take_one_scan(batch_of, newest_first):
     assert (work["scans"], work["hits"]) == (1, 10)
 
 
+@pytest.mark.sampled
 @both_orders
 @both_formats
 async def test_scans_grow_if_the_first_hits_are_at_the_far_end_of_a_batch(batch_of, newest_first):
@@ -171,6 +177,7 @@ async def test_scans_grow_if_the_first_hits_are_at_the_far_end_of_a_batch(batch_
     assert (await work_of(leaders, newest_first, limit=10))["scans"] < 20
 
 
+@pytest.mark.sampled
 @both_orders
 async def test_late_scans_of_a_large_batch_decode_little_more_than_they_return(
     monkeypatch, newest_first

@@ -30,6 +30,8 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import random_query, random_records, record_of
 from tests.waiting import LIMIT_S, until
 
+pytestmark = pytest.mark.slow
+
 SMALL = with_config(
     search_chunk_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100
 )
@@ -92,6 +94,7 @@ def workers():
     return found
 
 
+@pytest.mark.full
 async def test_any_broker_merges_all_partitions_by_time_and_pages_with_a_cursor(start_broker):
     first, second = [await start_broker(number, config=SMALL) for number in (1, 2)]
     random, stored = Random(1), []
@@ -145,6 +148,7 @@ async def test_the_time_index_limits_what_is_read(node):
     assert node.scrape("millstream_search_scanned_bytes_total") < size_bytes / 4
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("newest_first", [False, True])
 async def test_since_is_inclusive_and_until_is_exclusive_at_every_record(node, newest_first):
     """Some of the records are the last of a batch, a chunk, a segment or the log."""
@@ -157,6 +161,7 @@ async def test_since_is_inclusive_and_until_is_exclusive_at_every_record(node, n
         assert [hit.record.offset for hit in hits] == [offset]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("newest_first", [False, True])
 async def test_a_cursor_continues_among_records_with_the_same_timestamp(node, newest_first):
     await node.lead("logs", 2, **KEPT)
@@ -512,6 +517,7 @@ async def test_a_segment_whose_timestamps_cannot_be_loaded_is_scanned(node, monk
     assert len((await search(node, since=str(NOW_MS)))[0]) == 200
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("text", [False, True])
 async def test_hits_from_an_old_leader_get_the_same_fields_as_other_hits(node, text):
     node.metadata.create_topic("logs", [1], {"retention.ms": "-1"})

@@ -9,6 +9,8 @@ from tests.fakes.memory_search import MemoryCluster
 from tests.log_formats import SAMPLES, WRAPPERS
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 VALUES = [
     *("api", "API", "Straße", "STRASSE", "İ", "a b", " a", "a*", "*", "a,b", "(a|b)", "OR", "5xx"),
     *(

@@ -177,6 +177,7 @@ async def test_headers_that_unpack_to_very_much_are_stopped(port: int) -> None:
     assert (await refusal(port, frame(HEADERS, END_HEADERS, 1, bomb)))[0] == 11
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_no_answers_is_closed(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -40,6 +40,8 @@ from tests.security.unauthenticated_traffic import GREETING, headers
 from tests.unit.millstream_server.runtime.web.test_front import both_versions, response
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 HOST = "127.0.0.1:1"
 INDEX = b"<!doctype html><title>Millstream</title>"
 SCRIPT = random.Random(0).randbytes(400_000)
@@ -260,6 +262,7 @@ async def test_a_client_that_keeps_sending_but_reads_no_file_is_closed(large):
         await until(lambda: STALLED in large.refused)
 
 
+@pytest.mark.sampled
 @both_versions
 async def test_a_client_that_reads_no_file_holds_little_memory(large, version):
     requests = [get(version, "/large.js", stream_id) for stream_id in range(1, 17, 2)]

@@ -335,6 +335,7 @@ async def test_http1_closes_where_the_next_request_is_in_doubt(broker: Broker) -
             assert await client.reader.read() == b""
 
 
+@pytest.mark.slow
 @both_versions
 async def test_damaged_requests_break_nothing(broker: Broker, version: int) -> None:
     chance = random.Random(version)

@@ -42,6 +42,7 @@ def parse(parser: RequestParser, *parts: bytes) -> list[object]:
     return events
 
 
+@pytest.mark.slow
 def test_the_previous_request_does_not_change_how_a_request_is_parsed() -> None:
     chance = Random(1)
     for _ in range(5_000):

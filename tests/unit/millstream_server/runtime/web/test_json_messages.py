@@ -19,6 +19,8 @@ from millstream_server.runtime.web.json_messages import (
     response_to_json,
 )
 
+pytestmark = pytest.mark.slow
+
 METHODS = {
     method.name: method
     for module in (pb, metadata_service_pb2)

@@ -32,6 +32,8 @@ from tests.fakes.scripted_joins import ScriptedJoins, in_transaction, produce, w
 from tests.suites import cases
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 # The log has four segments of ten offsets. A transaction begins at 9 and is aborted at 29.
 ABORTED, MARKER, SEAM, END = (9, 19), 29, 30, 40
 COMMITTED = [offset for offset in range(END) if offset not in (*ABORTED, MARKER)]
@@ -190,6 +192,7 @@ def tiered(archived):
     return archived
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("cache_bytes", [0, 1 << 30])
 async def test_a_read_may_begin_and_end_at_any_offset(tiered, cache_bytes):
     tiered.configure(cache_bytes=cache_bytes)

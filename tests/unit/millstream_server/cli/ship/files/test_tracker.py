@@ -46,6 +46,7 @@ def test_two_rotations_send_each_line_once_and_in_order(
     assert machine.messages == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", 40))))
 def test_random_writes_rotations_and_crashes_lose_nothing(machine, seed):
     chance = random.Random(seed)
@@ -254,6 +255,7 @@ def test_unreadable_files_and_folders_are_reported_and_retried(machine):
     assert machine.messages.count("Permission denied") == 2
 
 
+@pytest.mark.slow
 def test_there_may_be_more_files_than_descriptors(machine):
     for number in range(1000):
         machine.write([number], f"worker-{number}.log")

@@ -17,6 +17,8 @@ from millstream_server.cli.main import main
 from tests.fakes.broker import FakeCluster
 from tests.waiting import LIMIT_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import signal, sys
 from millstream_server.cli.ship.pipes import run, spool_sender
@@ -202,6 +204,7 @@ def test_later_runs_deliver_once_what_runs_in_an_outage_left(ship, cluster, tmp_
     assert not spooled(tmp_path)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_usable", [True, False], ids=["full", "unusable"])
 def test_a_spool_without_space_pauses_the_command(ship, cluster, tmp_path, is_usable):
     if not is_usable:

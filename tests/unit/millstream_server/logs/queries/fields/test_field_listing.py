@@ -27,6 +27,8 @@ from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 # These are listed as `level` and `status`.
 LIFTED = {"record.level.name", "@fields.status"}
 
@@ -103,6 +105,7 @@ async def test_the_fields_of_every_format_are_listed_within_every_wrapper(row):
         assert sample.level is None or counts(found["level"]) == {sample.level.upper(): 1}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["", "level>=error", "NOT service=shop", "error"])
 async def test_a_listing_depends_neither_on_sealing_nor_on_chunks(query, tmp_path):
     random = Random(query)

@@ -9,6 +9,8 @@ from millstream_server.logs.queries import totals
 from tests.fakes.memory_search import MemoryCluster
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 STATISTICS = ["sum(n)", "avg(n)", "min(n)", "max(n)", "p90(n)", "distinct(n)"]
 
 

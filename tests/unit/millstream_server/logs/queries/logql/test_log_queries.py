@@ -27,6 +27,8 @@ from tests.fakes.search_reference import random_records
 from tests.fakes.stored_batches import stored_batch
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 NOW_NS = NOW_MS * 10**6
 ALL = '{topic="logs"}'
 STREAM = PushedStream({"app": "shop"})
@@ -105,6 +107,7 @@ async def test_a_native_search_sorts_by_pushed_nanoseconds_behind_many_ties(log_
     assert [hit.record.offset for hit in found.hits[:2]] == [0, 999]
 
 
+@pytest.mark.sampled
 async def test_needles_and_columns_lose_no_line_that_the_pipeline_accepts(log_of, context_of):
     random = Random(1)
     records = random_records(random, range(300))

@@ -86,6 +86,7 @@ def test_the_default_filters_of_grafana_need_no_line():
     assert not pipeline.may_fail
 
 
+@pytest.mark.slow
 def test_the_labels_that_a_caller_reads_do_not_depend_on_the_skipped_ones():
     random = Random(1)
     keys = ["a", "a.b", "b", "", "1", "host", "service", "level", "topic", "_entry", "__error__"]

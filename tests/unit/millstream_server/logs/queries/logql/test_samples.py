@@ -20,6 +20,8 @@ from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.suites import cases
 
+pytestmark = pytest.mark.slow
+
 MS, SECOND, MINUTE = 10**6, 10**9, 60 * 10**9
 START = 1_800_000_000 * SECOND
 ALL = '{topic="logs"}'

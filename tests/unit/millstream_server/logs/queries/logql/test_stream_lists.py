@@ -22,6 +22,8 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 
+pytestmark = pytest.mark.slow
+
 COUNT = 600
 SELECTORS = {
     "{}": lambda labels, text: True,
@@ -78,6 +80,7 @@ def logs(tmp_path_factory):
     return logs | {"unsealed": UnsealedLog(batches)}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("tier", ["unsealed", "sealed", "archived", "unindexed"])
 @pytest.mark.parametrize("stops_early", [False, True])
 async def test_lists_have_exactly_the_selected_streams(

@@ -19,6 +19,8 @@ from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.log_formats import WRAPPERS
 
+pytestmark = pytest.mark.slow
+
 WORDS = (
     "tea",
     "Tea",

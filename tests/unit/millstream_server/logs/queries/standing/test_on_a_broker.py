@@ -22,6 +22,8 @@ from tests.unit.millstream_server.logs.queries.test_service import (
 )
 from tests.waiting import LIMIT_S
 
+pytestmark = pytest.mark.slow
+
 
 class Rule:
     def __init__(self, node, context):

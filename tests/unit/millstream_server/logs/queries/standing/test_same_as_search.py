@@ -21,6 +21,8 @@ from tests.unit.millstream_server.logs.queries.test_sealed_results import (
 )
 from tests.waiting import until
 
+pytestmark = pytest.mark.slow
+
 STATISTICS = ("", "", "sum(ms)", "p90(status)", "max(status)", "distinct(message)")
 
 

@@ -19,6 +19,8 @@ from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.statistics_reference import SQL, access_lines, check_against_duckdb
 from tests.fakes.stored_batches import stored_batch
 
+pytestmark = pytest.mark.slow
+
 ODD_VALUES = [
     *('"12ms"', '"-"', '""', '"7"', '"NaN"', "NaN", "null", '"null"', "true", "{}", '{"a":1}'),
     *("[]", '[1,2.5,"x"]', "[3]", "1e999", "1e300", "-1e300", "5e-324", "1.50", "2.0", "1E3"),
@@ -37,6 +39,7 @@ async def statistics_of(lines, *names):
     return [*count_from_proto(result.counts[0], names).stats.values()], result.progress.warnings
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("query", "every_ms"), [("", None), ("bytes>=30000", 2000)])
 async def test_sealed_and_unsealed_statistics_agree_with_duckdb(query, every_ms, tmp_path):
     lines, random = access_lines(6000), Random(1)
@@ -103,6 +106,7 @@ async def test_percentiles_keep_their_error_over_the_range_of_doubles():
     assert found == pytest.approx([numbers[10 * p - 1] for p in percents], rel=0.01, abs=0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("count", [2000, 2001, 40_000, 300_000])
 def test_distinct_values_merge_without_loss_and_keep_their_error(count):
     random, whole, merged = Random(count), DistinctValues(), DistinctValues()
