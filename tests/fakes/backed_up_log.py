@@ -111,6 +111,8 @@ class BackedUpLog:
         self.archive = ManifestWriter(self.store)
         self.backup = None
         self.erasures = []
+        # The names of the archive's objects that the copier has rejected.
+        self.defects = []
         self.sequence = self.now_ms = 0
         self._random = Random(1)
 
@@ -156,7 +158,13 @@ class BackedUpLog:
             limits=self.limits,
             **options,
         )
-        copier = Copier(self.loader, inline, self._random, local_rewriter(self.loader))
+        copier = Copier(
+            self.loader,
+            inline,
+            self._random,
+            local_rewriter(self.loader),
+            lambda _, name: self.defects.append(name),
+        )
         self.backup = await copier.copy(FOLDER, self.backup, self.log if has_source else None, plan)
         self.sequence += 1
 

@@ -13,6 +13,7 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import Draft
 from millstream_server.backup.copying.objects import LostEntriesError, PartitionObjects, reading
 from millstream_server.backup.copying.plan import CopyPlan, joined_epochs
+from millstream_server.backup.copying.replacements import ReportDefect
 from millstream_server.backup.copying.update import CompactedError, Update
 from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest, offsets_of
 from millstream_server.backup.format.names import MANIFEST
@@ -34,12 +35,18 @@ class Copier:
     """Copies partitions into one store. It deletes nothing, and keeps no state between copies."""
 
     def __init__(
-        self, loader: BackupLoader, offload: Offload, random: Random, rewrite: Rewrite
+        self,
+        loader: BackupLoader,
+        offload: Offload,
+        random: Random,
+        rewrite: Rewrite,
+        report_defect: ReportDefect = lambda _folder, _name: None,
     ) -> None:
         self._loader = loader
         self._offload = offload
         self._random = random
         self._rewrite = rewrite
+        self._report_defect = report_defect
 
     async def copy(
         self,
@@ -75,7 +82,8 @@ class Copier:
         lost: list[range] = []
         while True:
             try:
-                return await _Copy(objects, previous, old, plan).run(source, lost, self._rewrite)
+                attempt = _Copy(objects, previous, old, plan, self._report_defect)
+                return await attempt.run(source, lost, self._rewrite)
             except LostEntriesError as error:
                 is_deleted = plan.is_deleted or error.offsets.stop <= old.log_start_offset
                 if error.offsets in lost or not (source or is_deleted):
@@ -102,11 +110,13 @@ class _Copy:
         previous: PartitionBackup | None,
         old: Manifest,
         plan: CopyPlan,
+        report_defect: ReportDefect,
     ) -> None:
         self._objects = objects
         self._previous = previous
         self._old = old
         self._plan = plan
+        self._report_defect = report_defect
         self._draft = Draft(objects, old.spans)
         self._next = replace(old, erasure=plan.last_erasure(previous))
         self._archive_head = previous.archive_head if previous else ""
@@ -176,7 +186,9 @@ class _Copy:
             archive.head != self._archive_head
             or self._draft.missing(range(start_offset, archive.end_offset))
         ):
-            is_shared = await update.share_archive(archive, start_offset, self._next.unshared)
+            is_shared = await update.share_archive(
+                archive, start_offset, self._next.unshared, self._report_defect
+            )
             self._archive_head = archive.head if is_shared else ""
         await self._fill(update, source)
         self._next = replace(self._next, end_offset=update.end_offset)

@@ -6,11 +6,15 @@ from contextlib import suppress
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, PageRef
 from millstream_server.backup.copying.draft import Draft
 from millstream_server.backup.copying.objects import LostEntriesError
+from millstream_server.backup.copying.replacements import ReplacementCheck
 from millstream_server.backup.format.manifest import Entry, offsets_of
 
 
-async def share(draft: Draft, head: Head, is_usable: Callable[[range], bool]) -> None:
-    """Add the archive's pages and segments whose offsets are usable. Raises StoreError."""
+async def share(
+    draft: Draft, head: Head, is_usable: Callable[[range], bool], check: ReplacementCheck
+) -> None:
+    """Add the archive's pages and segments whose offsets are usable, and that pass the check.
+    Raises StoreError."""
     spans: list[PageRef | Entry] = []
     for span in head.spans:
         if isinstance(span, PageRef) and not is_usable(offsets_of(span)):
@@ -19,9 +23,10 @@ async def share(draft: Draft, head: Head, is_usable: Callable[[range], bool]) ->
             spans.append(span)
     runs: list[list[PageRef | Entry]] = []
     for usable in (each for each in spans if is_usable(offsets_of(each))):
-        if not runs or runs[-1][-1].end_offset != usable.base_offset:
-            runs.append([])
-        runs[-1].append(usable)
+        for accepted in await check.accepted(usable):
+            if not runs or runs[-1][-1].end_offset != accepted.base_offset:
+                runs.append([])
+            runs[-1].append(accepted)
     for run in runs:
         if shared := await _without_partial_overlaps(draft, run):
             await draft.put(*shared)

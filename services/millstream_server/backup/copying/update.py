@@ -9,6 +9,7 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import Draft
 from millstream_server.backup.copying.pieces import Piece
 from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
+from millstream_server.backup.copying.replacements import ReplacementCheck, ReportDefect
 from millstream_server.backup.copying.sharing import share
 from millstream_server.backup.format.manifest import Chunk, Gap, Manifest, OpenTransaction
 from millstream_server.backup.source import LogSource, TrimmedError
@@ -68,7 +69,11 @@ class Update:
         await self._draft.remove(range(self.kept_offset, self._old.end_offset))
 
     async def share_archive(
-        self, pointer: ArchivePointer, start_offset: int, unshared: Sequence[tuple[int, int]]
+        self,
+        pointer: ArchivePointer,
+        start_offset: int,
+        unshared: Sequence[tuple[int, int]],
+        report_defect: ReportDefect,
     ) -> bool:
         """Refer to the archive's segments. Return False if a later copy may share more of them."""
         last_epoch = EpochHistory(self._state.epochs).epoch_of(pointer.end_offset - 1)
@@ -85,8 +90,10 @@ class Update:
             is_lost = any(start < offsets.stop and offsets.start < end for start, end in unshared)
             return offsets.start >= start_offset and self._is_final(offsets) and not is_lost
 
-        await share(self._draft, head, is_usable)
-        return self._is_final(range(head.start_offset, head.end_offset))
+        # The draft may already lack a segment whose first records have expired.
+        check = ReplacementCheck(Draft(self._objects, self._old.spans), report_defect)
+        await share(self._draft, head, is_usable, check)
+        return self._is_final(range(head.start_offset, head.end_offset)) and not check.has_rejected
 
     def _is_final(self, offsets: range) -> bool:
         """Return False if sealed files may have erased records, or an outcome after the cut."""

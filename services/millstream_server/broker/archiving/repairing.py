@@ -6,6 +6,7 @@ from millstream_server.archive.integrity import find_defect
 from millstream_server.archive.manifests.changes import Change
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.broker.archiving.led_manifest import LedManifest
+from millstream_server.broker.archiving.losses import report_if_lost
 from millstream_server.broker.archiving.rebuilding import Rebuilding
 from millstream_server.broker.archiving.suspects import Offer, Suspicion
 from millstream_server.broker.archiving.transfers import Transfers
@@ -27,7 +28,8 @@ class Repairing:
         return self._log.key in self._context.suspects
 
     async def run(self) -> None:
-        """Check the suspected entries, and replace those that some replica still has."""
+        """Check the suspected entries, and replace those that some replica still has. Report the
+        others as lost."""
         suspects, key = self._context.suspects, self._log.key
         suspicion = suspects.take(key)
         try:
@@ -50,7 +52,10 @@ class Repairing:
             manifest.needs_sweep = True
             if offer.replaces != segment.parquet.name or offer.segment.base_offset > offsets.start:
                 offer = None
-        if not offsets or not (is_local or offer):
+        if not offsets:
+            return
+        if not (is_local or offer):
+            await report_if_lost(context, log.key, offsets.start)
             return
         defect = await find_defect(context.archive.store, manifest.folder, segment)
         if defect is None:

@@ -32,6 +32,8 @@ class Suspects:
         self._by_key: dict[LogKey, Suspicion] = {}
         #: Set after a repair has replaced objects that the continuous backup refers to.
         self.backup_is_outdated = asyncio.Event()
+        #: The objects of the continuous backup that its driver checks after each round.
+        self.backup_keys: set[str] = set()
 
     def __contains__(self, key: LogKey) -> bool:
         return key in self._by_key

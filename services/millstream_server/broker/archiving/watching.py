@@ -12,9 +12,9 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.archive.manifests.names import PartitionFolder, root_of
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.losses import report_if_lost
 from millstream_server.broker.archiving.offers import receive_offers
 from millstream_server.broker.archiving.rules.samples import sample_indexes
-from millstream_server.broker.replicas.archived.reads import remote_reads
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
@@ -90,18 +90,7 @@ class Watching:
                 if offset >= log.local_start_offset:
                     self._context.suspects.add(key, segment.names)
                 else:
-                    await self._report_loss(key, offset)
-
-    async def _report_loss(self, key: LogKey, offset: int) -> None:
-        """Read an evicted offset as a consumer would, which tells a loss from a replacement."""
-        access = remote_reads(self._context.replicas).access
-
-        async def read() -> None:
-            listing = await access.listing(key, offset)
-            for ref in (await listing.entry_at(offset)).objects:
-                await listing.store.objects.size(listing.folder.key(ref.name))
-
-        await access.retrying(key, offset, read)
+                    await report_if_lost(self._context, key, offset)
 
     async def _sample_backup(self, number: int) -> None:
         """The topics that are not tiered have old objects only in the continuous backup."""
@@ -118,7 +107,13 @@ class Watching:
         oldest = await _oldest(context.pins.loader.entries(folder, manifest))
         refs = [entry.objects[0] for entry in oldest if entry.objects]
         for index in sample_indexes([ref.size_bytes for ref in refs]):
-            await self._read(folder.key(refs[index].name))
+            key = folder.key(refs[index].name)
+            try:
+                await self._read(key)
+            except StoreError as error:
+                if error.cause not in LOST:
+                    raise
+                context.suspects.backup_keys.add(key)
 
     async def _update_backup(self) -> None:
         """Take a backup point after a repair, so that the backup refers to the new objects."""

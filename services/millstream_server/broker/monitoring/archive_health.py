@@ -4,6 +4,7 @@ The warnings are advisory, so that the rolling restart that corrects a setting c
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import attrgetter
 from typing import NamedTuple
 
 from millstream_metadata.image import Image
@@ -14,7 +15,7 @@ from millstream_server.broker.monitoring.archive_usage import has_tiered_topics,
 from millstream_server.broker.replicas.archive_status import COPY_ADVICE
 from millstream_server.cluster.health_rules import Code, Finding, Severity, examples, nodes_are
 from millstream_server.runtime.text.quantities import counted, format_size
-from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 
 
 class _Affected(NamedTuple):
@@ -105,6 +106,7 @@ def _check_partitions(
             f"archived records of {found.text} are lost: {lost.reason}; restore the object, or "
             "delete its records and all older ones with `millstream topic trim "
             f"{found.topic} -p {lost.partition} -o {lost.end_offset or 'OFFSET'}`"
+            f"{_backup_advice(image, found.topic)}"
         )
         yield Finding(Code.ARCHIVE_OBJECT_LOST, Severity.CRITICAL, text)
     if found := _affected(image, (report.stopped for report in reports), may_name):
@@ -116,6 +118,23 @@ def _check_partitions(
         text = f"old segments of {found.text} stay on the brokers' disks: {found.first.reason}"
         yield Finding(Code.ARCHIVE_CHECK_FAILING, Severity.WARNING, text)
     yield from _check_backlog(image, reports, may_name)
+
+
+def _backup_advice(image: Image, topic: str) -> str:
+    """Name the backups to try before a trim. The continuous one keeps its own copy of the records
+    if the object was already lost when the backup first saw it."""
+    restore = f"millstream restore --topic {topic} --as NAME"
+    finished = [known for known in image.backups.destinations.values() if known.cut_ms]
+    advice = []
+    if finished:
+        newest = max(finished, key=attrgetter("cut_ms"))
+        advice.append(
+            f"the separate backup of {format_timestamp(newest.cut_ms)} may have the records "
+            f"(`{restore} --from {newest.url}`)"
+        )
+    if image.backups.commit:
+        advice.append(f"the continuous backup may have its own copy (`{restore}`)")
+    return f"; before you trim, note that {', and that '.join(advice)}" if advice else ""
 
 
 def _check_log_topics(

@@ -21,7 +21,8 @@ def status(invocation: Invocation) -> None:
     """Show the backups, and how much is at risk.
 
     The command also lists the deleted topics that the continuous backup still has. The exit code is
-    1 if the cluster has no complete backup, or if the continuous backup is overdue.
+    1 if the cluster has no complete backup, or if the continuous backup is overdue or has a
+    problem.
     """
     with invocation.admin() as admin:
         found = admin.describe_backups()
@@ -29,7 +30,7 @@ def status(invocation: Invocation) -> None:
     if output.prints_tables:
         output.line("\n".join(_summary(found)) + ("\n" if found.backups else ""))
     output.show(document(found), *_tables(found))
-    if found.at_risk_ms is None or found.is_overdue:
+    if found.at_risk_ms is None or found.is_overdue or found.problem:
         raise Finished(1)
 
 

@@ -28,6 +28,7 @@ from millstream_server.broker.backups.cuts.captures import Captures
 from millstream_server.broker.lifecycle.log_settings import log_config
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.storage.model.log_key import LogKey
 
 # Each copy holds a few chunks in memory.
 _PARTITIONS_AT_ONCE = 4
@@ -41,7 +42,9 @@ class Copying:
         self._cluster = context.broker.cluster
         self._captures = captures
         offload = partial(run_job, context.thread)
-        self._copier = Copier(context.pins.loader, offload, context.random, self._rewrite)
+        self._copier = Copier(
+            context.pins.loader, offload, context.random, self._rewrite, self._report_defect
+        )
         self._comparison = LogComparison(context.pins.loader, offload)
         self._slots = asyncio.Semaphore(_PARTITIONS_AT_ONCE)
 
@@ -119,6 +122,9 @@ class Copying:
             backup = await self._copier.copy(folder, resumed or task.previous, source, plan)
             pins.add_draft(folder, backup.manifest)
         return backup
+
+    def _report_defect(self, folder: PartitionFolder, name: str) -> None:
+        self._context.suspects.add(LogKey(folder.topic_id, folder.partition), [name])
 
     async def _rewrite(
         self, folder: PartitionFolder, segment: ArchivedSegment, erased: ErasedOffsets, stem: Stem

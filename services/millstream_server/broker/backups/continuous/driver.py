@@ -9,6 +9,7 @@ from millstream.v1.monitoring_service_pb2 import RestorableTopic
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
+from millstream_server.backup.defects import first_defect
 from millstream_server.backup.rounds.round import Cuts
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
@@ -57,6 +58,7 @@ class Driver:
         self._published: BackupCommit | None = None
         self._rounds, self._erasing, self._collecting = Retry(), Retry(), Retry()
         self._skipped = ""
+        self._defect = ""
         self._progress.deleted_topics = ()
 
     async def run_now(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
@@ -166,11 +168,13 @@ class Driver:
         return failure
 
     def _report(self) -> None:
-        self._progress.error = self._rounds.reason or self._erasing.reason or self._skipped
+        failure = self._rounds.reason or self._erasing.reason
+        self._progress.error = failure or self._skipped or self._defect
         self._progress.cleanup_error = self._collecting.reason
 
     async def _take_point(self) -> None:
         lost_keys, self._lost_keys = self._lost_keys, []
+        self._context.suspects.backup_keys.update(lost_keys)
         force = any(not request.done() for request in self._forcing)
         previous = await self._publish()
         if self._next is None or not self._next.follows(previous):
@@ -183,7 +187,21 @@ class Driver:
             (topic, number), problem = min(problems.items())
             count = counted(len(problems), "partition")
             self._skipped = f"the last round skipped {count}, such as {topic}:{number}: {problem}"
-        await self._publish()
+        self._defect = await self._describe_defect(await self._publish())
+
+    async def _describe_defect(self, published: Published) -> str:
+        """A round does not read the objects that it keeps, so its success does not clear them."""
+        context = self._context
+        suspected = context.suspects.backup_keys
+        if not suspected or published.point is None:
+            return ""
+        defect = await first_defect(context.pins.loader, published.root, published.point, suspected)
+        if not defect:
+            return ""
+        return (
+            f"the continuous backup cannot restore all records of {defect}; restore the object, "
+            f"or run `millstream backup {context.archive.store.url} --repair`"
+        )
 
     async def _publish(self) -> Published:
         published = await ensure_published(self._context)

@@ -4,9 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.v1.monitoring_service_pb2 import ArchiveState
+from millstream_metadata.backups import BackupState
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics import tiering
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, BackupDestination
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.broker.monitoring.archive_health import archive_findings
 from millstream_server.broker.monitoring.own_archive import describe_uploads
@@ -144,3 +146,14 @@ def test_log_topics_from_before_the_archive_are_reported_with_the_command():
     assert "2 log topics" in text
     assert "`millstream topic alter-config logs -s remote.storage.enable=true`" in text
     assert "hidden" not in text
+
+
+def test_a_lost_object_is_reported_with_the_backups_that_may_have_its_records():
+    def text_with(commit=None, **cuts_ms):
+        known = {url: BackupDestination(url=url, cut_ms=ms) for url, ms in cuts_ms.items()}
+        image = replace(IMAGE, backups=BackupState(commit, known))
+        return findings(report(unreadable=[fault("logs")]), image=image)["OBJECT_LOST"]
+
+    assert "backup" not in text_with(unfinished=0)
+    assert "`millstream restore --topic logs --as NAME --from new`" in text_with(old=1, new=2)
+    assert "the continuous backup may have" in text_with(BackupCommit(sequence=1))
