@@ -104,3 +104,34 @@ def test_verification_and_restores_do_not_pass_a_defective_backup(run, tmp_path,
     next(tmp_path.rglob("*.zst")).unlink()
     assert main(["restore", "--from", f"{tmp_path}/backup", "--data", f"{tmp_path}/data"]) == 1
     assert "cannot restore" in capsys.readouterr().err
+
+
+def test_a_backup_that_has_lost_its_newest_point_is_replaced_only_by_force(native, run, tmp_path):
+    folder = tmp_path / "backup"
+    assert "would back up" in run("backup", folder, "--dry-run")
+    assert not folder.exists()
+    run("backup", folder)
+    native.produce(native.topic(), [Record(None, b"line")])
+    run("backup", folder)
+    assert "discard" not in run("backup", folder, "--force", "--dry-run")
+    for point in sorted(folder.glob("*/*/backups/published/*"), reverse=True):
+        point.unlink()
+        assert "is missing" in run("backup", "verify", folder, code=1)
+        for options in ((), ("--repair",), ("--dry-run",)):
+            assert "is missing" in run("backup", folder, *options, code=1)
+    assert "would discard" in run("backup", folder, "--force", "--dry-run")
+    assert "discarded" in run("backup", folder, "--force")
+    assert "is intact" in run("backup", "verify", folder)
+
+
+def test_the_status_fails_while_the_continuous_backup_is_blocked(archive, run):
+    run("backup")
+    assert "discard" not in run("backup", "--force", "--dry-run")
+    published = max(key for key in archive.objects if "/published/" in key)
+    rival = published.replace(".backup.point", "0.backup.point")
+    archive.objects[rival] = archive.objects[published]
+    run("backup", code=74)
+    assert "Problem: the archive has a backup" in run("backup", "status", code=1)
+    del archive.objects[rival]
+    run("backup")
+    assert "Problem" not in run("backup", "status")

@@ -61,10 +61,13 @@ class BackedUpCluster:
         cloned.values = list(self.values)
         return cloned
 
+    @property
+    def destination(self):
+        return pb.BeginBackupResponse(root=ROOT, retention_ms=2**40, cut_ms=self.recorded_ms)
+
     async def back_up(self, store, *, force=False):
-        begun = pb.BeginBackupResponse(root=ROOT, retention_ms=2**40, cut_ms=self.recorded_ms)
         random = Random(next(_CLOCK_MS))
-        return await SeparateBackup(self, begun, store, random, None, force=force).run()
+        return await SeparateBackup(self, self.destination, store, random, None, force=force).run()
 
     # ``BackupClient``
 

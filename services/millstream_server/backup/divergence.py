@@ -105,7 +105,8 @@ def lost_records_problem(topic: str) -> str:
     """Return why the continuous backup skips a partition whose log has lost records."""
     return (
         f"{_LOST_RECORDS}; save them with `millstream restore --topic {topic} --as NAME`, and then "
-        "run `millstream backup --force`, which discards them"
+        "run `millstream backup --force`, which discards them; with --dry-run, it lists all such "
+        "partitions"
     )
 
 

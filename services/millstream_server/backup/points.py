@@ -13,6 +13,7 @@ from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import POINT, new_stem, points_folder, published_folder
 from millstream_server.backup.format.point import Point, decode_point, encode_point
 from millstream_server.backup.lineage import default_choice, newer_descendant, summarize
+from millstream_server.backup.orphans import explain_orphans, is_continuous, orphaned_sequences
 
 
 class NoSingleBackupError(Exception):
@@ -131,11 +132,20 @@ async def _roots(store: ObjectStore) -> list[str]:
 
 async def _explain_absence(store: ObjectStore, roots: list[str]) -> str:
     for root in roots:
-        if "backups" in await store.folders(root):
+        if await orphaned_sequences(store, root):
+            return f"{store.url} has no backup to restore: {explain_orphans(store.url, root)}"
+    for root in roots:
+        if "backups" not in await store.folders(root):
+            continue
+        if await is_continuous(store, root):
             return (
-                f"{store.url} has no backup yet, because the first one is still running or was "
-                f"interrupted; `millstream backup {store.url}` finishes it"
+                f"{store.url} has no backup point, because the first round has not finished or the "
+                "points were deleted; `millstream backup` takes a new one"
             )
+        return (
+            f"{store.url} has no backup yet, because the first one is still running or was "
+            f"interrupted; `millstream backup {store.url}` finishes it"
+        )
     return (
         f"{store.url} has no backup; use the URL that was given to `millstream backup`, "
         "or the cluster's archive.url"

@@ -48,6 +48,8 @@ class Verification(Struct):
     problems: list[Problem] = field(default_factory=list)
     # The signs that two clusters have written to the backup.
     mixtures: list[str] = field(default_factory=list)
+    # Set if a newer point than the checked one is missing.
+    missing_point: str = ""
 
 
 async def verify(

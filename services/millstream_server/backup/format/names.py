@@ -7,6 +7,7 @@
         backups/points/<stem>.backup.point.json                     points, committed or not
         backups/published/<stem>.backup.point.json                  copies of committed points
         backups/checkpoints/<stem>.backup.point.json                the progress of long rounds
+        backups/tickets/<stem>.backup.ticket                        unfinished separate backups
 
 The sequence number in a stem is that of the point for which the object is written.
 """
@@ -39,6 +40,11 @@ def points_folder(root: str) -> str:
 def checkpoints_folder(root: str) -> str:
     """Return the folder in which a round finds the progress of an interrupted one."""
     return f"{root}/backups/checkpoints"
+
+
+def tickets_folder(root: str) -> str:
+    """Return the folder in which each run of a separate backup has a ticket until it publishes."""
+    return f"{root}/backups/tickets"
 
 
 def published_folder(root: str) -> str:

@@ -4,7 +4,7 @@
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -27,6 +27,15 @@ class DivergedBackupError(Exception):
     def __init__(self, difference: str, *, can_force: bool = True) -> None:
         super().__init__(difference)
         self.can_force = can_force
+
+
+class OrphanedObjectsError(Exception):
+    """A backup has lost its newest point. The message includes the next steps."""
+
+
+def lacked_records(names: Iterable[str]) -> str:
+    """Describe the difference between a backup and a cluster in some topics and partitions."""
+    return f"records of {', '.join(sorted(names))} that the cluster lacks"
 
 
 class DivergenceGuard:
@@ -100,5 +109,5 @@ class DivergenceGuard:
 
     def _discard(self, name: str) -> None:
         if not self._force:
-            raise DivergedBackupError(f"records of {name} that the cluster lacks")
+            raise DivergedBackupError(lacked_records([name]))
         self.discarded.add(name)

@@ -1,10 +1,10 @@
 """One run of ``millstream backup URL``."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -27,6 +27,7 @@ from millstream_server.backup.garbage import (
     remove_unfinished,
 )
 from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.orphans import explain_orphans, orphaned_sequences
 from millstream_server.backup.points import (
     publish_point,
     published_names,
@@ -37,7 +38,18 @@ from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Round
 from millstream_server.backup.separate.client import BackupClient
-from millstream_server.backup.separate.guard import DivergedBackupError, DivergenceGuard
+from millstream_server.backup.separate.guard import (
+    DivergedBackupError,
+    DivergenceGuard,
+    OrphanedObjectsError,
+    lacked_records,
+)
+from millstream_server.backup.separate.inspection import (
+    check_cluster,
+    find_discards,
+    readable_points,
+)
+from millstream_server.backup.separate.partitions import for_each
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.backup.separate.tickets import Ticket
 from millstream_server.backup.verification import Problem, verify
@@ -45,11 +57,9 @@ from millstream_server.erasure.offsets import Erasure
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
-_CONCURRENT_PARTITIONS = 6
 # A run begins again whenever another one has published a point meanwhile.
 _ATTEMPTS = 8
 _FIRST_PAUSE_S = 0.05
-_Item = TypeVar("_Item")
 
 
 class Outcome(NamedTuple):
@@ -61,6 +71,8 @@ class Outcome(NamedTuple):
     lost: Sequence[Problem]
     # The topics and partitions that had records which the cluster lacks.
     discarded: Sequence[str]
+    # True if the objects of a missing point have become garbage.
+    had_orphans: bool
     # True if older objects may still have the records of an erasure.
     has_erased_records: bool
     # True if those objects are deleted, but the bucket keeps their old versions.
@@ -80,7 +92,7 @@ class SeparateBackup:
         *,
         force: bool = False,
     ) -> None:
-        """With ``force``, the backup discards the records that the cluster lacks."""
+        """With ``force``, the backup discards the records that the cluster lacks, and orphans."""
         self._force = force
         self._client = client
         self._destination = destination
@@ -93,21 +105,36 @@ class SeparateBackup:
         self._ticket = Ticket(store, destination.root, random)
         self._guard = self._guard_of([])
         self._erasures: Sequence[Erasure] = ()
+        self._orphaned: set[int] = set()
 
     async def run(self, corrupt: Sequence[Problem] = ()) -> Outcome:
         """Publish a new point without missing or ``corrupt`` objects, and delete the garbage.
-        Raises DivergedBackupError, ServiceError and StoreError."""
+        Raises DivergedBackupError, OrphanedObjectsError, ServiceError and StoreError."""
+        self._orphaned = await orphaned_sequences(self._store, self._root)
+        if self._orphaned and not self._force:
+            raise OrphanedObjectsError(explain_orphans(self._store.url, self._root))
         for number in range(_ATTEMPTS):
-            outcome = await self._attempt(corrupt)
+            try:
+                outcome = await self._attempt(corrupt)
+            except DivergedBackupError as error:
+                raise await self._with_all_differences(error) from None
             if outcome is not None:
                 return outcome
             # Two runs that see each other's points both begin again, and must not meet again.
             await asyncio.sleep(self._random.uniform(0, _FIRST_PAUSE_S * 2**number))
         raise ServiceError(Reason.UNAVAILABLE, "other runs keep replacing the backup at this URL")
 
+    async def _with_all_differences(self, first: DivergedBackupError) -> DivergedBackupError:
+        """The guard stops at the first difference, but ``force`` would discard all of them."""
+        names = []
+        if first.can_force:
+            with suppress(ServiceError, StoreError):
+                names = (await find_discards(self._client, self._destination, self._store)).names
+        return DivergedBackupError(lacked_records(names)) if names else first
+
     async def _attempt(self, corrupt: Sequence[Problem]) -> Outcome | None:
         """Return None if a rival has appeared. The ticket then stays, like that of a killed run."""
-        previous = await self._ticket.take()
+        previous = await self._ticket.take(above=max(self._orphaned, default=0))
         try:
             await self._check_published(previous)
         except DivergedBackupError:
@@ -145,6 +172,7 @@ class SeparateBackup:
             problems,
             lost=list(lost.values()),
             discarded=sorted(self._guard.discarded),
+            had_orphans=bool(self._orphaned),
             has_erased_records=bool(cut.erasure) and not is_clean,
             has_old_versions=has_old_versions,
         )
@@ -167,34 +195,11 @@ class SeparateBackup:
     async def _check_published(self, previous: Point | None) -> None:
         """Reject another cluster's points before the first upload. The copies check the logs that
         cannot be read yet."""
-        earlier = []
-        for name in self._ticket.earlier_names[:-1]:
-            try:
-                earlier.append(await read_published(self._store, self._root, name))
-            except StoreError as error:
-                if error.cause not in LOST:
-                    raise
+        earlier = await readable_points(self._store, self._root, self._ticket.earlier_names[:-1])
         self._guard = self._guard_of([*earlier, previous] if previous else [])
         if self._guard.has_unrecorded_points:
             with suppress(ServiceError):
-                cut = await self._client.take(is_final=False)
-                try:
-                    await self._check_cluster(cut)
-                finally:
-                    await self._client.renew(cut.cut_id, release=True)
-
-    async def _check_cluster(self, cut: Cut) -> None:
-        self._guard.check_cut(cut)
-        partitions = cut.partitions()
-
-        async def check(key: LogKey) -> None:
-            topic, partition = partitions[key]
-            if partition.leader_id is not None and not partition.problem:
-                with suppress(ServiceError, CorruptBatchError):
-                    log = await RemoteLog.open(self._client, partition.leader_id, cut.cut_id, key)
-                    await self._guard.check_log(PartitionFolder(self._root, topic, *key), log)
-
-        await _for_each(partitions, check)
+                await check_cluster(self._client, self._guard, self._root)
 
     async def _publish(self, point: Point) -> bool:
         """Return False, and leave the point unpublished, if it has a rival."""
@@ -258,7 +263,7 @@ class SeparateBackup:
         async def copy(task: CopyTask) -> None:
             results[task.key] = await self._copy_partition(cut, task, plan)
 
-        await _for_each(tasks, copy)
+        await for_each(tasks, copy)
         return results
 
     async def _copy_partition(
@@ -287,19 +292,3 @@ class SeparateBackup:
                 partition=task.key.partition,
             )
         return backup
-
-
-async def _for_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[None]]) -> None:
-    """Work on a few items at a time, and raise the first failure."""
-    waiting = iter(items)
-
-    async def work_on_waiting() -> None:
-        for item in waiting:
-            await work(item)
-
-    try:
-        async with asyncio.TaskGroup() as workers:
-            for _ in range(_CONCURRENT_PARTITIONS):
-                workers.create_task(work_on_waiting())
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None

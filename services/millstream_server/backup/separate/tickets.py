@@ -13,7 +13,7 @@ from random import Random
 
 from millstream_server.archive.manifests.names import Stem
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.backup.format.names import new_stem
+from millstream_server.backup.format.names import new_stem, tickets_folder
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import delete_unless_locked
 from millstream_server.backup.points import newest_point, published_names
@@ -26,20 +26,19 @@ class Ticket:
         self._store = store
         self._root = root
         self._random = random
-        self._folder = f"{root}/backups/tickets"
+        self._folder = tickets_folder(root)
         self._key = ""
         #: The names of the points that were published before this run, oldest first.
         self.earlier_names: list[str] = []
         #: The sequence number of this run's point.
         self.sequence = 0
 
-    async def take(self) -> Point | None:
-        """Store the ticket, and return the point that this run continues."""
+    async def take(self, above: int = 0) -> Point | None:
+        """Store the ticket with a number ``above`` the given one, and return the point that this
+        run continues."""
         while True:
             names = await published_names(self._store, self._root)
-            if not names:  # Objects without a point are garbage only below this run's number.
-                names = [listed.key async for listed in self._store.objects(self._root)]
-            self.sequence = 1 + max(map(_sequence, [*names, *await self._tickets()]), default=0)
+            self.sequence = 1 + max([above, *map(_sequence, [*names, *await self._tickets()])])
             self._key = f"{self._folder}/{new_stem(self.sequence, self._random)}.ticket"
             await self._store.put(self._key, b"\n")
             self.earlier_names = await published_names(self._store, self._root)

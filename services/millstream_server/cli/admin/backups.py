@@ -27,6 +27,7 @@ from millstream_server.backup.divergence import rival_names
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.lineage import stale_partitions, summarize
 from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.orphans import explain_orphans, orphaned_sequences
 from millstream_server.backup.points import (
     FoundBackup,
     NoSingleBackupError,
@@ -37,7 +38,12 @@ from millstream_server.backup.points import (
 )
 from millstream_server.backup.repairs import Repairs, repairs_in
 from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
-from millstream_server.backup.separate.guard import DivergedBackupError
+from millstream_server.backup.separate.guard import (
+    DivergedBackupError,
+    OrphanedObjectsError,
+    lacked_records,
+)
+from millstream_server.backup.separate.inspection import find_discards
 from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.backup.verification import Problem, Verification, verify
 from millstream_server.cli.invocation.failures import EXIT_INTERRUPTED, CommandError, exit_code_of
@@ -53,6 +59,7 @@ _PROGRESS_S = 0.25
 _VERIFICATIONS_MAX = 3
 # More keys may not fit into a request.
 _REPAIRS_PER_ROUND = 10_000
+_ORPHANS = "the objects whose point is missing, with any records that the cluster has deleted"
 
 
 @dataclass(frozen=True)
@@ -102,6 +109,7 @@ async def _back_up(
         client = BackupClient(connections)
         begun = await client.begin(url, validate_only=True)
         if invocation.dry_run:
+            await _preview(output, client, begun, url, force=force)
             return _result_of(begun, Repairs())
         names_archive = begun.is_continuous
         if names_archive and (not url or await _may_be_archive(output, url, begun.root)):
@@ -125,6 +133,39 @@ async def _back_up(
             return await _copy(output, client, begun, store, corrupt, force=force)
     finally:
         await connections.close()
+
+
+async def _preview(
+    output: Output, client: BackupClient, begun: pb.BeginBackupResponse, url: str, *, force: bool
+) -> None:
+    """List what ``force`` would discard. Without it, fail if a separate backup would."""
+    if begun.is_continuous and url and not await _may_be_archive(output, url, begun.root):
+        begun = await client.begin(url, validate_only=True, is_separate=True)
+    if begun.is_continuous:
+        if not force or not begun.cut_ms:
+            return
+    elif not begun.root or _is_new_folder(url):
+        return
+    async with _opened(begun.url) as store:
+        try:
+            discards = await find_discards(client, begun, store)
+            if discards.has_orphans and not force:
+                raise CommandError(explain_orphans(begun.url, begun.root))
+            if discards.names and not force:
+                raise DivergedBackupError(lacked_records(discards.names))
+        except DivergedBackupError as error:
+            raise CommandError(_explain_divergence(begun, error)) from None
+    for name in discards.names:
+        output.warn(f"would discard the backup's {lacked_records([name])}")
+    if discards.has_orphans:
+        output.warn(f"would discard {_ORPHANS}")
+    for name in discards.unchecked:
+        output.warn(f"cannot compare {name} with the backup, because its log is unavailable")
+
+
+def _is_new_folder(url: str) -> bool:
+    location = parse_url(url)
+    return location.scheme == "file" and not Path(location.path).exists()
 
 
 def _result_of(begun: pb.BeginBackupResponse, repairs: Repairs) -> BackupResult:
@@ -216,10 +257,14 @@ async def _copy(
         outcome = await backup.run(corrupt)
     except DivergedBackupError as error:
         raise CommandError(_explain_divergence(begun, error)) from None
+    except OrphanedObjectsError as error:
+        raise CommandError(f"the backup was not updated: {error}") from None
     finally:
         showing.cancel()
     for name in outcome.discarded:
-        output.warn(f"discarded the backup's records of {name} that the cluster lacks")
+        output.warn(f"discarded the backup's {lacked_records([name])}")
+    if outcome.had_orphans:
+        output.warn(f"discarded {_ORPHANS}")
     if outcome.has_old_versions:
         advice = old_versions_advice(begun.url)
         output.warn(f"an erasure is incomplete: {advice}; then back up once more")
@@ -276,6 +321,8 @@ async def _verify_from(
         result = await _verify(output, store, found)
     for name in rival_names(await published_names(store, found.root)):
         result.mixtures.append(f"the point {name} has the same number as the newest one")
+    if await orphaned_sequences(store, found.root):
+        result.missing_point = explain_orphans(store.url, found.root)
     return found, result
 
 

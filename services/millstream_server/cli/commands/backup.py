@@ -32,7 +32,7 @@ def create(
         typer.Option(
             "--force",
             help="Discard the backup's records that the cluster lacks, for example after a "
-            "rollback or an unclean election.",
+            "rollback or an unclean election. With --dry-run, list them.",
         ),
     ] = False,
 ) -> None:
@@ -127,6 +127,7 @@ def verify(
     (root, point), result = verify_backup(output, url, backup)
     stale = stale_partitions(point)
     problems = list(map(str, result.problems))
+    missing_points = [result.missing_point] if result.missing_point else []
     output.show(
         {
             "url": url,
@@ -136,10 +137,12 @@ def verify(
             "objectCount": result.object_count,
             "sizeBytes": result.size_bytes,
             "stalePartitionCount": len(stale),
-            "problems": problems + result.mixtures,
+            "problems": problems + result.mixtures + missing_points,
         }
     )
     _warn(invocation, problems + result.mixtures + stale)
+    if result.missing_point:
+        raise CommandError(result.missing_point)
     if problems:
         raise CommandError(
             f"the backup has {counted(len(problems), 'missing or corrupt object')}; run "

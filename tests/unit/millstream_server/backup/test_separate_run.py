@@ -182,12 +182,14 @@ def write_checkpoint_of_version_0_4(bucket):
     bucket.put(key, encode_point(replace(checkpoint, metadata=b"")))
 
 
-async def test_objects_without_any_point_are_deleted_whatever_their_number(original, store):
+async def test_objects_without_any_point_are_deleted_by_force_whatever_their_number(
+    original, store
+):
     for _ in range(3):
         await original.append("new").back_up(store)
     await store.delete([key for key in store.bucket.objects if "/backups/" in key])
     orphans = set(store.bucket.objects)
-    await original.back_up(store)
+    await original.back_up(store, force=True)
     assert orphans.isdisjoint(store.bucket.objects)
 
 

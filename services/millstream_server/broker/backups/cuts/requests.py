@@ -30,11 +30,11 @@ async def begin(
         return await _back_up_to_archive(context, request)
     response = pb.BeginBackupResponse(url=url, retention_ms=config.backup_retention_ms)
     response.cut_ms = image.backups.destinations.get(url, BackupDestination()).cut_ms
-    if not request.validate_only:
-        # An erasure must also name a backup that was interrupted.
-        if url not in image.backups.destinations:
-            destination = BackupDestination(url=url, backup_id=random.randbytes(8).hex())
-            await note_destination(cluster, destination)
+    # An erasure must also name a backup that was interrupted.
+    if not request.validate_only and url not in image.backups.destinations:
+        destination = BackupDestination(url=url, backup_id=random.randbytes(8).hex())
+        await note_destination(cluster, destination)
+    if cluster.image.backups.destinations:
         backup_id = next(iter(cluster.image.backups.destinations.values())).backup_id
         response.root = f"{cluster_folder(image.cluster_id)}/{backup_id}"
     return response
