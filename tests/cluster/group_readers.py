@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -253,18 +254,15 @@ class Writer(threading.Thread):
 def main(address: str, group: str, topic: str, path: str, session_timeout_ms: str) -> None:
     """Read as a process, writing `topic partition offset value` lines, until Ctrl-C."""
     options = {**OPTIONS, "session_timeout_ms": int(session_timeout_ms)}
+    # The interrupt must pass through the consumer, which otherwise commits an unwritten record.
     with (
+        suppress(KeyboardInterrupt),
         open(path, "w", buffering=1) as rows,
         Consumer(topic, bootstrap_servers=address, group_id=group, **options) as consumer,
     ):
-        try:
-            for record in consumer:
-                assert record.value is not None
-                print(
-                    record.topic, record.partition, record.offset, record.value.decode(), file=rows
-                )
-        except KeyboardInterrupt:
-            pass
+        for record in consumer:
+            assert record.value is not None
+            print(record.topic, record.partition, record.offset, record.value.decode(), file=rows)
 
 
 if __name__ == "__main__":

@@ -152,7 +152,8 @@ def test_ctrl_c_commits_and_leaves(shared_node: EmbeddedNode, tmp_path: Path) ->
     acknowledged = writer.stop()
     ledger.wait_for(acknowledged - {row.value for row in process.rows})
     member.leave()
-    places = [(one.place, one.offset) for one in (*process.rows, *ledger.deliveries)]
+    # The interrupt may arrive while the last record is processed, which is then not committed.
+    places = [(one.place, one.offset) for one in (*process.rows[:-1], *ledger.deliveries)]
     assert len(places) == len(set(places))
 
 
