@@ -71,10 +71,21 @@ class Machine:
             self.store.close()
         self.pending, self.tracker = [], None
 
-    def stop(self):
+    def stall(self, *pauses_s):
+        """Poll during an outage, in which nothing is acknowledged."""
+        for pause_s in pauses_s:
+            self.now_s += pause_s
+            self.tracker.scan(self.now_s)
+            while self.tracker.read(self.now_s):
+                pass
+        self.tracker.save()
+
+    def stop(self, *, is_cluster_up=True):
         """Stop as after SIGTERM."""
         self.tracker.flush()
-        self.acknowledge()
+        if is_cluster_up:
+            self.acknowledge()
+        self.tracker.abandon(self.now_s)
         self.tracker.save()
         self.crash()
 

@@ -92,6 +92,13 @@ class Listing:
         for file in self._namesakes(live_path):
             if file.status.st_ino == inode:
                 return file
+        # The whole folder may have been renamed.
+        for other in self._folders_near(folder):
+            moved = os.path.join(other, os.path.basename(live_path))
+            if moved in self._list(other).get(os.path.basename(live_path), ()):
+                namesake = self.file_at(moved)
+                if namesake and namesake.status.st_ino == inode:
+                    return namesake
         return None
 
     def near(self, live_paths: Sequence[str]) -> Iterator[File]:

@@ -48,6 +48,12 @@ class Position(msgspec.Struct):
     missing_since_s: float | None = None
     # The ids of long lines are derived from this, so that a line keeps its id if it is sent again.
     split_seed: str = ""
+    # The lines up to this offset were only in memory when the content was given up.
+    buffered_end: int = 0
+    # True if the file was still open, and thus readable, after it had left ``path``.
+    is_displaced: bool = False
+    # True if later files may have come and gone unseen. That is reported if no copy is found.
+    may_precede_gap: bool = False
 
 
 class LogState(msgspec.Struct):
@@ -60,6 +66,8 @@ class LogState(msgspec.Struct):
     positions: list[Position] = []
     # In other folders, the same applies to the files before this time. Version 0.4.0 lacks it.
     watched_since_ns: int | None = None
+    # The files that were reported as skipped copies.
+    copies: list[Version] = []
 
 
 def mark_after(data: bytes, offset: int) -> Mark:

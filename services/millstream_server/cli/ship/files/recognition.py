@@ -280,6 +280,7 @@ class FileRecognizer:
                 continue
             # The writer may still append to the deleted file, so the position moves only later.
             if content.is_start_of(deleted):
+                known.source.was_copied = True
                 return _Verdict.IGNORED
             may_have_grown = is_timed or self._kinship(known, file) is Kinship.SAME_PATH
             if may_have_grown and deleted.is_start_of(content):
@@ -302,7 +303,7 @@ class FileRecognizer:
                 if unknown.is_recent:
                     return _Verdict.UNDECIDED
                 if path != log.live_path or _is_surely_copy(content, original):
-                    return self._skip(file, path)
+                    return _skip(unknown, path)
         return None
 
     def _as_copy_elsewhere(
@@ -328,7 +329,7 @@ class FileRecognizer:
                         return _Verdict.UNDECIDED
                     is_same_file = _plain_name(file.path) == _plain_name(position.path)
                     if (is_rotation and is_same_file) or _is_surely_copy(content, original):
-                        return self._skip(file, position.path)
+                        return _skip(unknown, position.path)
                 elif self._awaits_rotation(unknown, original):
                     return _Verdict.UNDECIDED
         return None
@@ -381,10 +382,6 @@ class FileRecognizer:
         wait = self._earlier_waits.get(file_id) or LookalikeWait(original_bytes, self._now_s)
         return self.waits.setdefault(file_id, wait)
 
-    def _skip(self, file: File, original_path: str) -> _Verdict:
-        self._context.report.note(f"skipped {file.path}, because it is a copy of {original_path}")
-        return _Verdict.IGNORED
-
     def _is_recent(self, file: File) -> bool:
         return self._context.follow and abs(self._now_s - file.status.st_mtime) < ROTATION_S
 
@@ -394,6 +391,11 @@ class FileRecognizer:
         original = without_compression(file.path)
         has_original = original != file.path and os.path.exists(original)
         return has_original or (content.is_compressed and content.is_corrupt())
+
+
+def _skip(copy: _UnknownFile, original_path: str) -> _Verdict:
+    copy.log.note_copy(copy.file, original_path)
+    return _Verdict.IGNORED
 
 
 def _is_surely_copy(start: Content, original: Content) -> bool:

@@ -35,6 +35,8 @@ from millstream_server.cli.ship.files.source import ABANDONED_S, ContentChanged,
 
 #: The steps of one rotation are at most this far apart.
 ROTATION_S = 3.0
+# Scans that are further apart than this may have missed whole files.
+_STALL_S = 10.0
 # An append changes the modification time before the size, by up to this long.
 _APPEND_S = 0.2
 # The position of missing content is kept, in case that its file system returns.
@@ -67,9 +69,9 @@ class RotatedLog:
         self._layout: object = None
         # Deleted or moved files that are open, and that no listing will show again.
         self._out_of_sight: set[Source] = set()
-        # If this content has vanished, files after it may have come and gone since the last run.
-        self._newest_stored = self._sources[-1] if self._sources else None
-        self._has_added_rotated = False
+        # The time of the first scan of this run, or of the first one after a stall.
+        self._resumed_s = 0.0
+        self._report_lost_buffers()
 
     @property
     def state(self) -> LogState | None:
@@ -106,6 +108,8 @@ class RotatedLog:
     def locate(self, listing: Listing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
         self.is_stale = False
+        if now_s - self._located_s > _STALL_S:
+            self._resumed_s = now_s
         self._located_s = now_s
         self._unreadable.clear()
         by_inode = {file.status.st_ino: file for file in self.list_files(listing)}
@@ -171,12 +175,39 @@ class RotatedLog:
         self._lose(source)
 
     def flush(self) -> None:
-        """Send the held entries and report the gaps, because the run is ending."""
+        """Send the held entries, because the run is ending."""
         for source in self._sources:
-            if source in self._sought and not self.is_stale:
-                self._give_up(source)
-            elif not source.has_unread:
+            if source.has_unread:
+                continue
+            if source.is_deleted:
+                source.finish()
+            else:
                 source.flush()
+
+    def abandon(self) -> None:
+        """Close the files that the next run will not find, and seek their copies. The run is
+        ending, and no more acknowledgements will arrive."""
+        for source in self._sources:
+            if source.has_unsent:
+                source.rewind()
+            if source.is_deleted or (source.content and source.position.is_displaced):
+                self._lose(source)
+        self._report_lost_buffers()
+
+    def give_up_sought(self) -> None:
+        """Report the contents for which no copy was found, because the run is ending."""
+        for source in [] if self.is_stale else list(self._sought):
+            self._give_up(source)
+
+    def note_copy(self, file: File, original_path: str) -> None:
+        """Report that a file is skipped as a copy, unless an earlier run did."""
+        version = version_of(file.status)
+        if version in self._state.copies:
+            return
+        present = {version_of(each.status) for each in self._files}
+        self._state.copies = [*filter(present.__contains__, self._state.copies), version]
+        self._context.changed.add(self.live_path)
+        self._context.report.note(f"skipped {file.path}, because it is a copy of {original_path}")
 
     def close(self) -> None:
         """Close the files."""
@@ -295,15 +326,25 @@ class RotatedLog:
         finally:
             position.path = old_path
         source.observe(path, status)
+        if position.is_displaced != (file is None):
+            position.is_displaced = file is None
+            self._context.changed.add(self.live_path)
         self._select(source, file.match if file else None)
         source.active_s = min(source.active_s, now_s)  # The clock may have been set back.
-        if status.st_nlink == 0 and source.has_unread and source.deleted_wait_s is None:
-            source.deleted_wait_s = now_s
+        if status.st_nlink == 0:
+            self._hold_deleted(source, now_s)
+
+    def _hold_deleted(self, source: Source, now_s: float) -> None:
+        """Keep a deleted file open until its writer is quiet and its lines are acknowledged."""
         is_quiet = not source.has_unread and now_s - source.active_s >= ABANDONED_S
-        if status.st_nlink == 0 and is_quiet:
+        if is_quiet:
             source.finish()
-            source.is_exhausted = True
+        if source.has_unread or source.has_unacknowledged:
+            source.deleted_wait_s = source.deleted_wait_s or now_s
+        elif is_quiet:
             self._lose(source)
+        else:
+            source.deleted_wait_s = None
 
     def _awaits_growth(self, source: Source, status: os.stat_result, now_s: float) -> bool:
         """Return True if a later scan must judge a change. Raises ContentChanged for a rewrite."""
@@ -345,7 +386,10 @@ class RotatedLog:
         is_elsewhere = live_path_of(file.path) != self.live_path
         if is_elsewhere and modified_ns < (state.watched_since_ns or 0):
             return None
-        return Match(state.pattern, self.live_path) if modified_ns > state.history_ns else None
+        if modified_ns <= state.history_ns:
+            return None
+        links = [each.match for each in self._files if _is_named_by_link(each)]
+        return links[-1] if links else Match(state.pattern, self.live_path)
 
     def add(self, file: File, match: Match, content: Content) -> Source:
         """Give a file a new position. Raises OSError."""
@@ -359,6 +403,7 @@ class RotatedLog:
             if is_same and moved.marks and content.has(moved.marks[-1]):
                 position.marks, position.is_distinctive = moved.marks, moved.is_distinctive
                 position.split_seed = moved.split_seed
+        self._check_continuity(file, match)
         source = Source(context, self.live_path, position)
         # A newly found rotated file is older than a live file that is still unread.
         index = len(self._sources)
@@ -368,9 +413,34 @@ class RotatedLog:
                 break
             index -= 1
         self._sources.insert(index, source)
-        self._has_added_rotated |= is_rotated(file.path)
         self._attach(source, file._replace(match=match), source.marks)
         return source
+
+    def _check_continuity(self, file: File, match: Match) -> None:
+        """Note whether files may have come and gone between a new content and the one before it.
+
+        Retention removes the oldest files first, so nothing is missing while that one exists.
+        """
+        modified_ns = file.status.st_mtime_ns
+        older = [each for each in self._sources if _modified_ns(each) <= modified_ns]
+        previous = max(reversed(older), key=_modified_ns, default=None)
+        if previous is None or previous.was_copied:
+            return
+        if previous.file_id is not None and not previous.is_deleted:
+            return
+        position = previous.position
+        # A rotated file may have waited for its compression since the stall.
+        has_stalled = self._located_s - self._resumed_s <= 2 * ROTATION_S
+        if not is_rotated(file.path):
+            is_doubtful = self._located_s == self._resumed_s and position.path == self.live_path
+        elif self.is_watched:
+            is_doubtful = has_stalled or not _is_named_by_link(file)
+        else:
+            is_doubtful = has_stalled and position.pattern == match.pattern
+        if position.missing_since_s is None:
+            position.may_precede_gap |= is_doubtful
+        elif is_doubtful and has_stalled and self.is_watched and is_rotated(file.path):
+            self._report_unseen_files(position)
 
     def resume(self, source: Source, file: File, marks: list[Mark]) -> None:
         """Move a position to a file that has the last of ``marks``."""
@@ -430,13 +500,13 @@ class RotatedLog:
                 if abs(now_s - since_s) >= ROTATION_S:
                     self._give_up(source)
                 continue
+            if source.has_unacknowledged:
+                continue
             missing_s = now_s - (source.position.missing_since_s or now_s)
             if missing_s > _MISSING_S_MAX or newer_count >= _MISSING_COUNT_MAX:
                 self._sources.remove(source)
                 self._selected.discard(source)
                 self._context.changed.add(self.live_path)
-        if self._newest_stored not in self._sought:
-            self._newest_stored = None
 
     def _give_up(self, source: Source) -> None:
         """Stop seeking a copy, and report the lines that may be lost."""
@@ -446,25 +516,49 @@ class RotatedLog:
         position, offset = source.position, source.marks[-1].offset
         is_compressed = without_compression(position.path) != position.path
         is_certain = source.has_unread and (is_compressed or position.version.size > offset)
-        if source.was_released:
+        if source.has_unacknowledged:
+            position.buffered_end = offset
+        if source.was_released and is_certain:
             self._context.report.gap(
                 f"closed the deleted file {position.path} to stay within --deleted-bytes; the "
                 f"lines after byte {offset} are lost",
                 is_certain=True,
             )
-        elif is_certain or (position.path == self.live_path and not source.is_exhausted):
+        elif is_certain or (position.path == self.live_path and not position.is_displaced):
             event = "truncated or replaced" if os.path.exists(position.path) else "removed"
             self._context.report.gap(
                 f"{position.path} was {event}, and no rotated copy was found; "
                 f"{'the' if is_certain else 'any'} lines after byte {offset} are lost",
                 is_certain=is_certain,
             )
-        elif source is self._newest_stored and self.is_watched and self._has_added_rotated:
-            self._context.report.gap(
-                f"{self.live_path} was rotated since the last run, and {position.path} was "
-                "removed; any later files that were also removed are lost",
-                is_certain=False,
-            )
+        elif position.may_precede_gap and not source.was_copied:
+            self._report_unseen_files(position)
+
+    def _report_unseen_files(self, previous: Position) -> None:
+        self._context.report.gap(
+            f"{self.live_path} was rotated while ship was stopped or stalled, and the file that "
+            f"was last seen as {previous.path} was removed; any later files that were also removed "
+            "are lost",
+            is_certain=False,
+        )
+
+    def _report_lost_buffers(self) -> None:
+        """Report the lines that were only in the memory of a run that has ended."""
+        for source in self._sources:
+            position = source.position
+            if position.buffered_end > source.acknowledged_offset:
+                self._context.report.gap(
+                    f"{position.path} was removed or truncated, and ship stopped before the "
+                    f"cluster acknowledged bytes {source.acknowledged_offset} to "
+                    f"{position.buffered_end}; those lines are lost",
+                    is_certain=True,
+                )
+                position.buffered_end = 0
+                self._context.changed.add(self.live_path)
+
+
+def _modified_ns(source: Source) -> int:
+    return source.position.version.modified_ns
 
 
 def _is_named_by_link(file: File) -> bool:

@@ -78,6 +78,7 @@ def ship_files(
             text = sentence_of(error, invocation.bootstrap_servers)
             raise CommandError(f"{text}; {_RESUME}", exit_code_of(error)) from error
         finally:
+            tracker.abandon(time())
             tracker.save()
             report.summarize(options.topic, dry_run=invocation.dry_run)
     if report.has_failed:
@@ -130,6 +131,7 @@ class _Loop:
         self._tracker = tracker
         self._sender = sender
         self._scan_due_s = self._save_due_s = 0.0
+        self._scan_cost_s = 0.0
         self._is_stalled = False
 
     def run(self, signals: Collection[int]) -> None:
@@ -160,7 +162,10 @@ class _Loop:
     def _scan(self) -> None:
         begin_s = thread_time()
         self._tracker.scan(time())
-        pause_s = (thread_time() - begin_s) / _SCAN_SHARE
+        cost_s = thread_time() - begin_s
+        # One slow scan, as with a garbage collection, does not delay the next.
+        pause_s = min(cost_s, self._scan_cost_s) / _SCAN_SHARE
+        self._scan_cost_s = cost_s
         self._scan_due_s = monotonic() + min(max(_SCAN_S, pause_s), _SCAN_S_MAX)
         if self._context.has_new_seeds:
             self._save()
@@ -189,7 +194,7 @@ class _Loop:
             raise reason
         was_stalled, self._is_stalled = self._is_stalled, stalled_s >= _STALL_S
         if reason and self._is_stalled and not was_stalled:
-            output.warn(f"millstream: the lines wait in their files: {reason.message}")
+            output.warn(f"millstream: the lines wait for the cluster: {reason.message}")
         elif was_stalled and not self._is_stalled:
             output.warn(f"millstream: {self._context.options.topic} accepts records again")
         if monotonic() >= self._save_due_s:
@@ -203,8 +208,15 @@ class _Loop:
             self._context.report.warn(f"{error.message}; a restart will send duplicates")
 
     def _stop(self) -> None:
-        self._tracker.flush()
         deadline_s = monotonic() + _STOP_S
+        if self._context.follow:
+            self._scan()
+        while self._tracker.has_unread_deleted and monotonic() < deadline_s:
+            if self._sender.is_full:
+                self._sender.settle(_SCAN_S)
+            elif not self._tracker.read(time()):
+                break
+        self._tracker.flush()
         while self._sender.settle(_SCAN_S):
             if monotonic() >= deadline_s:
                 self._context.report.fail(f"the cluster has not acknowledged all lines; {_RESUME}")

@@ -16,6 +16,8 @@ from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
 from millstream_server.logs.line.split_lines import new_split_id
 
 _READ_BYTES = 256 * 1024
+# The time for a portion depends on its lines, and files are not discovered during that time.
+_READ_LINES = 4096
 _MARKS_MAX = 6
 _ENTRY_BYTES_MIN = 64
 #: A line without a line ending is sent, and a deleted file is closed, after this long a silence.
@@ -38,15 +40,15 @@ class Source:
         #: Like the position's marks, but including the unacknowledged entries.
         self.marks = position.marks or [_START]
         self.has_unread = not position.is_complete
-        #: True if the file was read to its end after its deletion.
-        self.is_exhausted = False
+        #: True if a copy was seen after the file's deletion.
+        self.was_copied = False
         #: When the last bytes were read.
         self.active_s = 0.0
         #: Since when the file has looked rewritten.
         self.doubted_s: float | None = None
-        #: Since when the file has been deleted with unread lines, and has not been read.
+        #: Since when the file has been deleted with unsent lines, and has not been read.
         self.deleted_wait_s: float | None = None
-        #: True if the file was closed with unread lines, to free its disk space.
+        #: True if the file was closed with unsent lines, to free its disk space.
         self.was_released = False
         self._context = context
         self._live_path = live_path
@@ -64,6 +66,7 @@ class Source:
         # Replaces a misleading modification time until the end of the file is reached.
         self._ended_ms: int | None = None
         self._has_sent = False
+        self._unacknowledged_count = 0
         # The previous file, until the line that a container began there is sent from this one.
         self._predecessor: Source | None = None
         if not position.split_seed:
@@ -73,6 +76,26 @@ class Source:
     def holds_lines(self) -> bool:
         """True if bytes were read and not yet sent."""
         return self._reader is not None and self._reader.position < self._offset
+
+    @property
+    def acknowledged_offset(self) -> int:
+        """The offset at which the next run would continue."""
+        return self.position.marks[-1].offset if self.position.marks else 0
+
+    @property
+    def has_unacknowledged(self) -> bool:
+        """True if lines were passed to the sink, and the cluster has not acknowledged them."""
+        return self._unacknowledged_count > 0
+
+    @property
+    def has_unsent(self) -> bool:
+        """True if any line is unread, held or unacknowledged."""
+        return self.has_unread or self.holds_lines or self.has_unacknowledged
+
+    @property
+    def is_deleted(self) -> bool:
+        """True if the file is open and has no name."""
+        return self.content is not None and self.content.status().st_nlink == 0
 
     @property
     def is_new(self) -> bool:
@@ -100,9 +123,13 @@ class Source:
     def attach(self, path: str, status: os.stat_result, marks: list[Mark]) -> None:
         """Continue in a file that has the last of ``marks``."""
         self.claim(status)
-        self.has_unread, self.is_exhausted, self.was_released = True, False, False
+        self.has_unread = True
+        self.was_released = False
         self.marks, self._reader, self._offset = marks, None, marks[-1].offset
         self.position.missing_since_s = None
+        self.position.buffered_end = 0
+        self.position.is_displaced = False
+        self.position.may_precede_gap = False
         self.observe(path, status)
 
     def detach(self) -> None:
@@ -176,6 +203,14 @@ class Source:
         """Forget that anything was sent."""
         self.marks, self._offset, self.has_unread = [_START], 0, True
 
+    def rewind(self) -> None:
+        """Return to the stored position, because no more acknowledgements will arrive."""
+        self.marks = self.position.marks or [_START]
+        self.has_unread = not self.position.is_complete
+        self._offset = self.marks[-1].offset
+        self._reader = None
+        self._unacknowledged_count = 0
+
     def continue_after(self, previous: "Source") -> None:
         """Complete the line that a rotation has interrupted, if the previous file ends with one."""
         self._predecessor = previous if previous.ends_inside_line else None
@@ -206,12 +241,15 @@ class Source:
         if self._offset <= MARK_BYTES and head.offset < len(start := data[:MARK_BYTES]):
             self.position.head = mark_after(start, len(start))
         data = data[len(known) :]
+        line_count = data.count(b"\n")
+        self.has_unread = len(data) == _READ_BYTES or line_count > _READ_LINES
+        if line_count > _READ_LINES:
+            data = data[: len(data) * _READ_LINES // line_count]
         if data:
             self.active_s = now_s
             self._offset += len(data)
             self._window += data
             self._written_ms = self._ended_ms or modified_ms(content, now_s)
-        self.has_unread = len(data) == _READ_BYTES
         if not self.has_unread:
             self._ended_ms = None
         entries = reader.feed(data, self._written_ms)
@@ -302,7 +340,10 @@ class Source:
         is_complete = offset == self._offset and not (self.has_unread or is_corrupt)
 
         def acknowledge() -> None:
+            self._unacknowledged_count -= count
             position.marks = marks
+            if not self.has_unacknowledged:
+                position.buffered_end = 0
             position.is_complete = is_complete and version == position.version
             context.report.records += count
             if count and not self._has_sent:
@@ -310,6 +351,7 @@ class Source:
                 context.report.files += 1
             context.changed.add(self._live_path)
 
+        self._unacknowledged_count += count
         context.sink.send(self._key, self._headers, entries, acknowledge)
         if self._predecessor is not None and offset > 0:
             self._predecessor._pass_interrupted_line()

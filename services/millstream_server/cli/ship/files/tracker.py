@@ -43,6 +43,12 @@ class Tracker:
         """True if a log needs another scan."""
         return any(log.is_stale for log in self._logs.values())
 
+    @property
+    def has_unread_deleted(self) -> bool:
+        """True if a deleted file has unread lines, which no later run could send."""
+        sources = (source for log in self._logs.values() for source in log.sources)
+        return any(source.has_unread and source.is_deleted for source in sources)
+
     def scan(self, now_s: float) -> None:
         """Look for new, changed and rotated files."""
         self._scan(now_s)
@@ -67,6 +73,17 @@ class Tracker:
         """Send the entries that were held in case they continue."""
         for log in self._logs.values():
             log.flush()
+
+    def abandon(self, now_s: float) -> None:
+        """Report the lines that no later run can send. Only ``save`` and ``close`` may follow."""
+        for log in self._logs.values():
+            log.abandon()
+        # The first scan may only notice that further files have changed.
+        for _ in range(2):
+            if self.is_stale:
+                self._scan(now_s)
+        for log in self._logs.values():
+            log.give_up_sought()
 
     def save(self) -> None:
         """Store the acknowledged positions. Raises CommandError."""

@@ -94,7 +94,7 @@ def test_random_writes_rotations_and_crashes_lose_nothing(machine, seed):
     if not crashes:
         assert Counter(stored) == Counter(written)
     assert machine.run(pattern) == []
-    assert machine.messages == ""
+    assert [line for line in machine.messages.splitlines() if "holding" not in line] == []
 
 
 def test_rotated_files_are_sent_oldest_first_and_only_if_they_match(machine):
