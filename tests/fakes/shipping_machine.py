@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.report import Report
-from millstream_server.cli.ship.files.store import PositionStore
+from millstream_server.cli.ship.files.store import PositionStore, unidentified
 from millstream_server.cli.ship.files.tracker import Tracker
 from millstream_server.cli.ship.options import ShipOptions
 
@@ -63,6 +63,10 @@ class Machine:
         self.context = Context(options, patterns, follow, again, self, self.report, descriptors)
         self.context.deleted_bytes_max = deleted_bytes_max
         self.store = PositionStore(self.state, topic)
+        if topic == unidentified("logs"):
+            self.store.assume_last_destination()
+        else:
+            self.store.switch_to(topic)
         self.tracker = Tracker(self.context, self.store)
 
     def crash(self):

@@ -13,7 +13,10 @@ import typer
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.cli.invocation.sizes import parse_size
 from millstream_server.cli.ship.options import ShipOptions, default_state_folder, parse_zone
+
+_SPOOL_BYTES_MIN = 1024 * 1024
 
 
 def ship(
@@ -78,24 +81,22 @@ def ship(
         ),
     ] = None,
     spool_bytes: Annotated[
-        int,
+        str,
         typer.Option(
             "--spool-bytes",
-            metavar="N",
+            metavar="SIZE",
             help="How much of stdin or of a command's output may wait on the disk. Beyond this, "
             "the writer has to wait.",
-            min=1024 * 1024,
         ),
-    ] = 1024 * 1024 * 1024,
+    ] = "1GiB",
     deleted_bytes: Annotated[
-        int | None,
+        str | None,
         typer.Option(
             "--deleted-bytes",
-            metavar="N",
+            metavar="SIZE",
             help="How much disk space deleted files may keep in use while their lines wait for "
-            "the cluster. Beyond this, the lines of the oldest are dropped and reported. The "
-            "default is no limit.",
-            min=0,
+            "the cluster, such as `500MB`. Beyond this, the lines of the oldest are dropped and "
+            "reported. The default is no limit.",
         ),
     ] = None,
 ) -> None:
@@ -114,6 +115,8 @@ def ship(
         millstream ship -- ./worker --fast
     """
     files, command = _files_and_command(inputs or [])
+    spool_size = parse_size("--spool-bytes", spool_bytes, _SPOOL_BYTES_MIN)
+    deleted_size = None if deleted_bytes is None else parse_size("--deleted-bytes", deleted_bytes)
     options = ShipOptions(
         topic,
         service,
@@ -125,15 +128,15 @@ def ship(
         from millstream_server.cli.ship.files.run import ship_files
 
         ship_files(
-            invocation, options, files, follow=follow, again=again, deleted_bytes_max=deleted_bytes
+            invocation, options, files, follow=follow, again=again, deleted_bytes_max=deleted_size
         )
         return
     from millstream_server.cli.ship.pipes.run import ship_command, ship_stdin
 
     if command:
-        ship_command(invocation, options, spool_bytes, command)
+        ship_command(invocation, options, spool_size, command)
     else:
-        ship_stdin(invocation, options, spool_bytes)
+        ship_stdin(invocation, options, spool_size)
 
 
 def _files_and_command(inputs: list[str]) -> tuple[list[str], list[str]]:

@@ -4,11 +4,8 @@ import re
 from difflib import get_close_matches
 
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.sizes import BYTE_UNITS
 
-_BYTES = {
-    "GiB": 2**30, "GB": 10**9, "MiB": 2**20, "MB": 10**6, "KiB": 2**10, "kB": 10**3, "KB": 10**3,
-    "B": 1,
-}  # fmt: skip
 _VALUE = re.compile(r"(\d+(?:\.\d+)?)\s*(.*)", re.ASCII)
 
 
@@ -29,7 +26,7 @@ def parse_key(text: str) -> str:
 def parse_limit(key: str, text: str) -> float:
     """Return the value of a quota. Raises UsageError."""
     if key.endswith("_byte_rate"):
-        units = {unit + per: size for unit, size in _BYTES.items() for per in ("", "/s")}
+        units = {unit + per: size for unit, size in BYTE_UNITS.items() for per in ("", "/s")}
         example = "500kB/s, 1MB/s or 1MiB/s"
     else:
         units, example = {_suffix(key): 1}, f"50{_suffix(key)}"
@@ -45,7 +42,7 @@ def format_limit(key: str, value: float) -> str:
     """Format the value of a quota in the unit that is the shortest without rounding."""
     if not key.endswith("_byte_rate"):
         return f"{value:.15g}{_suffix(key)}"
-    texts = [f"{value / size:.15g}{unit}/s" for unit, size in _BYTES.items() if value >= size]
+    texts = [f"{value / size:.15g}{unit}/s" for unit, size in BYTE_UNITS.items() if value >= size]
     return min(texts, key=len, default=f"{value:g}B/s")
 
 

@@ -40,6 +40,10 @@ class KnownContent:
             for position in state.positions:
                 self._index.add([position.head], (live_path, position))
 
+    def clear(self) -> None:
+        """Forget all positions, because they belong to another destination."""
+        self._index = HeadIndex()
+
     def discard(self, live_path: str) -> None:
         """Forget a log's stored positions, because this run advances them."""
         self._shipped.add(live_path)

@@ -19,6 +19,8 @@ from millstream_server.cli.ship.files.names import (
 )
 from millstream_server.cli.ship.files.report import Report
 
+#: Listings that are further apart than this may have missed whole files.
+UNWATCHED_S = 10.0
 # A rotated file is sought in this many levels of subfolders, and in this many folders for each log.
 _DEPTH_MAX = 3
 _FOLDERS_MAX = 1000
@@ -48,6 +50,8 @@ class Listing:
         self.unmatched = set(patterns)
         #: The matching files, by the path of their live file and then their own path.
         self.matches: dict[str, dict[str, Match]] = defaultdict(dict)
+        #: The file to which each matching link points.
+        self.link_targets: dict[Match, str] = {}
         self._report = report
         self._folders: dict[str, dict[str, list[str]]] = {}
         self._statuses: dict[str, os.stat_result | None] = {}
@@ -57,15 +61,18 @@ class Listing:
         real_folder = cache(os.path.realpath)
         for pattern in patterns:
             for name in self._expand(pattern):
-                folder, base = os.path.split(
-                    os.path.realpath(name) if os.path.islink(name) else name
-                )
-                folder = real_folder(folder)
-                path = os.path.join(folder, base)
+                is_link = os.path.islink(name)
+                folder, base = os.path.split(os.path.realpath(name) if is_link else name)
+                path = os.path.join(real_folder(folder), base)
                 if self._status(path) and not path.startswith(excluded_prefix):
                     self.unmatched.discard(pattern)
-                    live_path = os.path.join(folder, live_name(base))
-                    self.matches[live_path].setdefault(path, Match(pattern, name))
+                    self.select(path, Match(pattern, name))
+                    if is_link:
+                        self.link_targets[Match(pattern, name)] = path
+
+    def select(self, path: str, match: Match) -> None:
+        """Count a file as matching, unless it already does."""
+        self.matches[live_path_of(path)].setdefault(path, match)
 
     def file_at(self, path: str) -> File | None:
         """Return the regular file that has a path."""

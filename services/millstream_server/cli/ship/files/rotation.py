@@ -13,7 +13,7 @@ from millstream_server.cli.ship.files.content import Content, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.continuation import SUBSTANTIAL_BYTES
 from millstream_server.cli.ship.files.dating import has_times_before
-from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
+from millstream_server.cli.ship.files.discovery import UNWATCHED_S, File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
 from millstream_server.cli.ship.files.names import (
     is_rotated,
@@ -35,8 +35,6 @@ from millstream_server.cli.ship.files.source import ABANDONED_S, ContentChanged,
 
 #: The steps of one rotation are at most this far apart.
 ROTATION_S = 3.0
-# Scans that are further apart than this may have missed whole files.
-_STALL_S = 10.0
 # An append changes the modification time before the size, by up to this long.
 _APPEND_S = 0.2
 # The position of missing content is kept, in case that its file system returns.
@@ -65,6 +63,8 @@ class RotatedLog:
         self._files: list[File] = []
         self._listed: tuple[Listing, list[str]] | None = None
         self._archive_places: list[str] = []
+        # The link that names the live file. Its name also gives the rotated files their service.
+        self._link_match: Match | None = None
         # Changes with every rotation, and only then are the subfolders listed again.
         self._layout: object = None
         # Deleted or moved files that are open, and that no listing will show again.
@@ -108,7 +108,7 @@ class RotatedLog:
     def locate(self, listing: Listing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
         self.is_stale = False
-        if now_s - self._located_s > _STALL_S:
+        if now_s - self._located_s > UNWATCHED_S:
             self._resumed_s = now_s
         self._located_s = now_s
         self._unreadable.clear()
@@ -168,6 +168,31 @@ class RotatedLog:
         for source in self._readable():
             if source.position.path == self.live_path:
                 self.verify(source)
+
+    def rebase(self, state: LogState) -> None:
+        """Continue from another destination's positions, and keep the files that are open.
+        Nothing may have been read yet."""
+        stored = list(state.positions)
+        kept = []
+        for source in self._sources:
+            equal = next((each for each in stored if source.has_content_of(each)), None)
+            if equal is not None:
+                stored.remove(equal)
+            elif source.position.missing_since_s is not None:
+                continue
+            is_resent = self._context.again and source.position.pattern in self._context.patterns
+            source.rebase(None if is_resent else equal)
+            kept.append(source)
+        self._sources = [Source(self._context, self.live_path, each) for each in stored] + kept
+        if state.pattern is not None:
+            self._state = state
+        self._context.changed.add(self.live_path)
+        self._report_lost_buffers()
+
+    def detach(self) -> None:
+        """Leave all files, because another process ships the log."""
+        for source in self._sources:
+            source.detach()
 
     def release(self, source: Source) -> None:
         """Close a deleted file. Its unread lines are lost, unless a copy is found."""
@@ -271,6 +296,7 @@ class RotatedLog:
             self._context.changed.add(self.live_path)
         if live is None or live.match is None:
             return
+        self._link_match = live.match if _is_named_by_link(live) else None
         if state.pattern is None:
             times = [file.status.st_mtime_ns for file in self._files if file is not live]
             state.history_ns = max(times, default=0)
@@ -388,8 +414,7 @@ class RotatedLog:
             return None
         if modified_ns <= state.history_ns:
             return None
-        links = [each.match for each in self._files if _is_named_by_link(each)]
-        return links[-1] if links else Match(state.pattern, self.live_path)
+        return self._link_match or Match(state.pattern, self.live_path)
 
     def add(self, file: File, match: Match, content: Content) -> Source:
         """Give a file a new position. Raises OSError."""

@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing, contextmanager
 from time import monotonic, sleep, thread_time, time
 from types import FrameType
 
-from millstream import MillstreamError, TimedOutError, UnavailableError
+from millstream import MillstreamError
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -18,10 +18,11 @@ from millstream_server.cli.invocation.failures import (
 )
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.ship.advice import topic_advice
+from millstream_server.cli.ship.files.connection import Connection
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.report import Report
 from millstream_server.cli.ship.files.sender import Sender
-from millstream_server.cli.ship.files.store import PositionStore
+from millstream_server.cli.ship.files.store import PositionStore, unidentified
 from millstream_server.cli.ship.files.tracker import Tracker
 from millstream_server.cli.ship.options import ShipOptions
 from millstream_server.runtime.system.platform import raise_descriptor_limit
@@ -53,13 +54,20 @@ def ship_files(
     report = Report(invocation.output)
     spare = raise_descriptor_limit() - _RESERVED_DESCRIPTORS
     with ExitStack() as stack:
-        sender = stack.enter_context(closing(_connect(invocation, options.topic, follow, report)))
+        sender = stack.enter_context(closing(Sender(invocation, options.topic)))
+        connection = Connection(sender, invocation.bootstrap_servers, report, is_patient=follow)
+        stack.callback(connection.cancel)
+        is_connected = connection.wait(_SCAN_S if follow else None)
         if advice := topic_advice(options.topic):
             report.note(advice)
         store = PositionStore(
-            options.state_folder, sender.destination, read_only=invocation.dry_run
+            options.state_folder, unidentified(options.topic), read_only=invocation.dry_run
         )
         stack.callback(store.close)
+        if is_connected:
+            store.switch_to(sender.destination)
+        else:
+            store.assume_last_destination()
         context = Context(
             options,
             patterns,
@@ -73,7 +81,7 @@ def ship_files(
         tracker = stack.enter_context(closing(Tracker(context, store)))
         signals = stack.enter_context(_deferred_signals())
         try:
-            _Loop(invocation, context, tracker, sender).run(signals)
+            _Loop(invocation, context, tracker, sender).run(connection, signals)
         except MillstreamError as error:
             text = sentence_of(error, invocation.bootstrap_servers)
             raise CommandError(f"{text}; {_RESUME}", exit_code_of(error)) from error
@@ -83,18 +91,6 @@ def ship_files(
             report.summarize(options.topic, dry_run=invocation.dry_run)
     if report.has_failed:
         raise Finished(EXIT_FAILED)
-
-
-def _connect(invocation: Invocation, topic: str, follow: bool, report: Report) -> Sender:
-    while True:
-        try:
-            return Sender(invocation, topic)
-        except MillstreamError as error:
-            is_outage = isinstance(error, UnavailableError | TimedOutError)
-            if not (follow and is_outage) or "setting" in error.details:
-                raise
-            report.warn(f"{sentence_of(error, invocation.bootstrap_servers)}; still trying")
-            sleep(1)
 
 
 @contextmanager
@@ -134,11 +130,20 @@ class _Loop:
         self._scan_cost_s = 0.0
         self._is_stalled = False
 
-    def run(self, signals: Collection[int]) -> None:
+    def run(self, connection: Connection, signals: Collection[int]) -> None:
         """Run until the files are sent, or until ``signals`` is not empty."""
         tracker, sender, follow = self._tracker, self._sender, self._context.follow
         self._scan()
         self._report_unmatched()
+        # Scans open the files and follow their rotation, also before the cluster is reachable.
+        while not connection.wait(_SCAN_S):
+            if signals:
+                return
+            if monotonic() >= self._scan_due_s:
+                self._scan()
+                self._save()
+        if tracker.confirm_destination(sender.destination):
+            self._scan()
         locks_due_s = monotonic() + self._invocation.timeout_s
         while not signals:
             if follow and monotonic() >= self._scan_due_s:

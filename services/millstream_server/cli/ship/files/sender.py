@@ -3,12 +3,14 @@
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from time import monotonic
 from typing import NamedTuple
 
 from millstream import (
     PermissionDeniedError,
     Producer,
+    ProducerConfig,
     Receipt,
     TimedOutError,
     UnknownTopicError,
@@ -20,17 +22,18 @@ from millstream_server.logs.entries.reader import Entry
 
 _FOREVER = 2**53
 _RECORD_BYTES_DEFAULT = 1024 * 1024
-_PENDING_BYTES_MAX = 16 * 1024 * 1024
+_PENDING_BYTES_DEFAULT = 16 * 1024 * 1024
 _PENDING_PORTIONS_MAX = 4096
 _SETTINGS = {
     "compression.type": "zstd",
     "linger.ms": 20,
     "max.request.size": 15 * 1024 * 1024,
-    # The limit above applies instead, so that sending never blocks and rotation is still followed.
-    "buffer.memory": 2**40,
     "delivery.timeout.ms": _FOREVER,
     "metadata.max.age.ms": _FOREVER,
 }
+
+# buffer.memory pauses the reading instead, so that sending never blocks and rotation is followed.
+_UNLIMITED_BUFFER = {"buffer.memory": str(2**40)}
 
 
 class _Portion(NamedTuple):
@@ -44,7 +47,6 @@ class Sender:
     """A sink with a producer. Its methods raise MillstreamError."""
 
     def __init__(self, invocation: Invocation, topic: str) -> None:
-        """Connect, and let the cluster create the topic."""
         #: Identifies the cluster and the topic, even across new addresses and recreation.
         self.destination = ""
         self.record_bytes_max = _RECORD_BYTES_DEFAULT
@@ -53,18 +55,17 @@ class Sender:
         self._pending: deque[_Portion] = deque()
         self._pending_bytes = 0
         self._progressed_s = monotonic()
-        self._producer: Producer = invocation.producer(_SETTINGS)
-        try:
-            self._describe(invocation)
-        except BaseException:
-            self.close()
-            raise
+        settings = {"buffer.memory": _PENDING_BYTES_DEFAULT, **invocation.settings}
+        self._pending_bytes_max = ProducerConfig.resolve(settings).buffer_memory
+        properties = {**invocation.settings, **_UNLIMITED_BUFFER}
+        self._invocation = replace(invocation, properties=properties)
+        self._producer: Producer | None = None
 
     @property
     def is_full(self) -> bool:
         """True if reading must pause."""
         is_long = len(self._pending) > _PENDING_PORTIONS_MAX
-        return is_long or self._pending_bytes > _PENDING_BYTES_MAX
+        return is_long or self._pending_bytes > self._pending_bytes_max
 
     @property
     def is_empty(self) -> bool:
@@ -80,6 +81,7 @@ class Sender:
         self, key: bytes, headers: Headers, entries: Sequence[Entry], done: Callable[[], None]
     ) -> None:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
+        assert self._producer is not None
         send, topic = self._producer.send, self._topic
         receipts, batch = [], None
         last_own: Headers = ()
@@ -120,16 +122,20 @@ class Sender:
 
     def close(self) -> None:
         """Disconnect. The next run sends the unacknowledged entries."""
-        self._producer.close(0)
+        if self._producer is not None:
+            self._producer.close(0)
         for portion in self._pending:
             for receipt in portion.receipts:
                 receipt.batch.error_of(0)  # Otherwise the producer logs them as lost.
 
-    def _describe(self, invocation: Invocation) -> None:
+    def connect(self) -> None:
+        """Connect, and let the cluster create the topic. This must precede ``send``."""
+        if self._producer is None:
+            self._producer = self._invocation.producer(_SETTINGS)
         topic = self._topic
         if not self._dry_run:
             self._producer.partitions_for(topic)
-        with invocation.admin() as admin:
+        with self._invocation.admin() as admin:
             try:
                 (info,) = admin.describe_topics([topic])
             except UnknownTopicError:

@@ -204,12 +204,40 @@ class Source:
         self.marks, self._offset, self.has_unread = [_START], 0, True
 
     def rewind(self) -> None:
-        """Return to the stored position, because no more acknowledgements will arrive."""
+        """Return to the stored position, and expect no more acknowledgements."""
         self.marks = self.position.marks or [_START]
         self.has_unread = not self.position.is_complete
         self._offset = self.marks[-1].offset
         self._reader = None
         self._unacknowledged_count = 0
+
+    def has_content_of(self, other: Position) -> bool:
+        """Return True if another destination's position belongs to this content."""
+        own = self.position
+        is_same_file = own.version.inode == other.version.inode
+        if self.file_id is None:
+            return is_same_file and own.head == other.head
+        if not (is_same_file or other.is_distinctive):
+            return False
+        try:
+            content = self.open()
+            return all(map(content.has, [other.head, *other.marks[-1:]]))
+        except (OSError, ContentChanged):  # The next scan handles these.
+            return False
+        finally:
+            self.rest()
+
+    def rebase(self, other: Position | None) -> None:
+        """Take over what another position has acknowledged, or else begin at the start."""
+        position = self.position
+        if other is None:
+            position.marks = []
+            position.is_complete = False
+        else:
+            position.marks = other.marks
+            position.is_complete = other.is_complete and other.version == position.version
+            position.split_seed = other.split_seed or position.split_seed
+        self.rewind()
 
     def continue_after(self, previous: "Source") -> None:
         """Complete the line that a rotation has interrupted, if the previous file ends with one."""

@@ -30,12 +30,17 @@ COMMIT;
 _BUSY_S = 60
 
 
+def unidentified(topic: str) -> str:
+    """Return the destination that stands for a topic until the cluster has reported its ID."""
+    return f"{topic}/"
+
+
 class PositionStore:
     """The positions for one topic of one cluster. Every method raises CommandError."""
 
     def __init__(self, folder: Path, destination: str, *, read_only: bool = False) -> None:
         self._path = path = folder / "positions.db"
-        self._destination = destination
+        self.destination = destination
         self._locks: int | None = None
         with self._explained():
             if not read_only:
@@ -59,11 +64,37 @@ class PositionStore:
         if self._locks is not None:
             os.close(self._locks)
 
+    def assume_last_destination(self) -> None:
+        """Replace an unidentified destination by the last one that had its topic name, if any."""
+        with self._explained():
+            rows = self._database.execute(
+                "SELECT destination FROM logs WHERE instr(destination, ?) = 1 "
+                "ORDER BY rowid DESC LIMIT 1",
+                (self.destination,),
+            ).fetchall()
+        if rows:
+            self.destination = rows[0][0]
+
+    def switch_to(self, destination: str) -> None:
+        """Release the locks, and continue with the destination that the cluster has reported. It
+        inherits the positions of the runs that never reached the cluster."""
+        self.destination = destination
+        if self._locks is None:
+            return
+        provisional = unidentified(destination.partition("/")[0])
+        with self._explained(), self._database as database:
+            fcntl.lockf(self._locks, fcntl.LOCK_UN)
+            database.execute(
+                "UPDATE OR IGNORE logs SET destination = ? WHERE destination = ?",
+                (destination, provisional),
+            )
+            database.execute("DELETE FROM logs WHERE destination = ?", (provisional,))
+
     def load_all(self) -> dict[str, LogState]:
         """Return the state of every log, by the path of its live file."""
         with self._explained():
             rows = self._database.execute(
-                "SELECT path, state FROM logs WHERE destination = ?", (self._destination,)
+                "SELECT path, state FROM logs WHERE destination = ?", (self.destination,)
             )
             return {os.fsdecode(path): _decode(state) for path, state in rows.fetchall()}
 
@@ -95,12 +126,12 @@ class PositionStore:
                     database.execute("REPLACE INTO logs VALUES (?, ?, ?)", (*key, text))
 
     def _key(self, path: str) -> tuple[str, bytes]:
-        return self._destination, os.fsencode(path)
+        return self.destination, os.fsencode(path)
 
     def _lock(self, path: str, operation: int) -> None:
         """Lock one byte for each log, so that thousands of locks need only one descriptor."""
         if self._locks is not None:
-            digest = blake2b(os.fsencode(self._destination + path), digest_size=7).digest()
+            digest = blake2b(os.fsencode(self.destination + path), digest_size=7).digest()
             fcntl.lockf(self._locks, operation, 1, int.from_bytes(digest))
 
     @contextmanager

@@ -7,6 +7,7 @@ from millstream_server.cli.ship.files.content import FileId
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.deleted_space import DeletedSpaceGuard
 from millstream_server.cli.ship.files.discovery import Listing
+from millstream_server.cli.ship.files.links import LinkFollower
 from millstream_server.cli.ship.files.recognition import FileRecognizer, LookalikeWait
 from millstream_server.cli.ship.files.rotation import RotatedLog
 from millstream_server.cli.ship.files.store import PositionStore
@@ -30,13 +31,8 @@ class Tracker:
         self._busy: deque[RotatedLog] = deque()
         self._waits: dict[FileId, LookalikeWait] = {}
         self._deleted_space = DeletedSpaceGuard(context.report, context.deleted_bytes_max)
-        states = store.load_all()
-        context.known.add(states)
-        # Logs that these patterns selected earlier may have only rotated files now.
-        for path, state in states.items():
-            patterns = {state.pattern, *(position.pattern for position in state.positions)}
-            if any(pattern in context.patterns for pattern in patterns):
-                self.locked.add(path)
+        self._links = LinkFollower(context.report)
+        self._load()
 
     @property
     def is_stale(self) -> bool:
@@ -48,6 +44,24 @@ class Tracker:
         """True if a deleted file has unread lines, which no later run could send."""
         sources = (source for log in self._logs.values() for source in log.sources)
         return any(source.has_unread and source.is_deleted for source in sources)
+
+    def confirm_destination(self, destination: str) -> bool:
+        """Use the positions of the real destination, if the scans so far assumed another one.
+        Returns True if so, and a scan must follow. Nothing may have been read yet."""
+        if destination == self._store.destination:
+            return False
+        self._store.switch_to(destination)
+        self._busy.clear()
+        for path, log in list(self._logs.items()):
+            state = self._store.acquire(path)
+            if state is None:
+                log.detach()
+                del self._logs[path]
+            else:
+                log.rebase(state)
+        self._context.known.clear()
+        self._load()
+        return True
 
     def scan(self, now_s: float) -> None:
         """Look for new, changed and rotated files."""
@@ -101,10 +115,21 @@ class Tracker:
         for log in self._logs.values():
             log.close()
 
+    def _load(self) -> None:
+        states = self._store.load_all()
+        self._context.known.add(states)
+        self._links.remember(states.values())
+        # Logs that these patterns selected earlier may have only rotated files now.
+        for path, state in states.items():
+            patterns = {state.pattern, *(position.pattern for position in state.positions)}
+            if path not in self._logs and any(each in self._context.patterns for each in patterns):
+                self.locked.add(path)
+
     def _scan(self, now_s: float) -> None:
         context = self._context
         listing = Listing(context.patterns, self._state_prefix, context.report)
         self.unmatched = listing.unmatched
+        self._links.add_passed_targets(listing, now_s)
         for path in (*listing.matches, *self.locked):
             if path in self._logs:
                 continue
