@@ -248,6 +248,9 @@ def test_deleted_records_that_only_a_separate_backup_has_do_not_come_back(tmp_pa
         assert "erasure 1" in run(cluster, *restore, "logs.deleted", fails=True)
         run(cluster, "backup", url)
         assert files_with(SECRET, tmp_path) == []
+        output = run(cluster, "erase", "logs.*,app", SECRET)
+        assert "cannot be scanned" not in output
+        assert f"the separate backup {url} is not scanned" in output
         run(cluster, *restore, "logs.trimmed", "--as", "copy")
         run(cluster, *restore, "other")
         assert consumed(cluster, "copy") == kept

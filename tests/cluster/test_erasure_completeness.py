@@ -121,6 +121,8 @@ def test_an_erasure_is_incomplete_while_a_bucket_keeps_old_versions(
         delete_noncurrent_versions(archive, part_of_key="/erasures/")
         assert "old versions remain" in run(cluster, "erase", "status")
         assert "keeps old versions" in run(cluster, "health", fails=True)
+        output = run(cluster, "erase", "app", SECRET, *CONFIRMED, fails=True)
+        assert "erasure 1 of these topics is not complete yet" in output
         delete_noncurrent_versions(archive)
         assert "complete" in run(cluster, "erase", "status")
         with Admin(client(cluster)) as admin:

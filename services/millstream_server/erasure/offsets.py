@@ -12,6 +12,18 @@ from msgspec import Struct
 
 #: A topic id and a partition number.
 PartitionId = tuple[bytes, int]
+_SET_ASIDE_SUFFIX = b"/set-aside"
+
+
+def set_aside_id(topic_id: bytes, partition: int) -> PartitionId:
+    """Return the id under which an erasure names records only for a partition's set-aside segments.
+    After a rollback, the log may have other records with the same offsets and leader epochs."""
+    return topic_id + _SET_ASIDE_SUFFIX, partition
+
+
+def is_set_aside_id(topic_id: bytes) -> bool:
+    """Return True if an erasure's topic id comes from ``set_aside_id``."""
+    return topic_id.endswith(_SET_ASIDE_SUFFIX)
 
 
 class ErasedRun(NamedTuple):
@@ -87,6 +99,9 @@ class ErasedOffsets:
 def _overlapping(runs: list[ErasedRun], start: int, end: int) -> list[ErasedRun]:
     first = bisect_right(runs, start, key=lambda run: run.end)
     return runs[first : bisect_right(runs, end - 1, key=lambda run: run.start)]
+
+
+NO_OFFSETS = ErasedOffsets()
 
 
 class Erasure(Struct, frozen=True):

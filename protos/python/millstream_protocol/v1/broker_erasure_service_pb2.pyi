@@ -66,8 +66,12 @@ class FindMatchesResponse(_message.Message):
     SAMPLES_FIELD_NUMBER: _builtins.int
     UNSCANNED_LISTS_FIELD_NUMBER: _builtins.int
     FURTHER_RECORD_COUNT_FIELD_NUMBER: _builtins.int
+    ABANDONED_OBJECTS_FIELD_NUMBER: _builtins.int
+    HAS_LOST_RECORDS_FIELD_NUMBER: _builtins.int
     further_record_count: _builtins.int
     """As in `ErasurePlan`. Version 0.4.0 leaves it unset, and ignores `anywhere`."""
+    has_lost_records: _builtins.bool
+    """True if the continuous backup has records that the log has lost. They are not scanned."""
     @_builtins.property
     def records(self) -> _erasure_service_pb2.ErasedRecords:
         """All of them."""
@@ -80,6 +84,10 @@ class FindMatchesResponse(_message.Message):
     def unscanned_lists(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """URLs of the lists of set-aside objects in the archive that cannot be scanned."""
 
+    @_builtins.property
+    def abandoned_objects(self) -> _containers.RepeatedCompositeFieldContainer[_erasure_service_pb2.SetAsideFolder]:
+        """The archived segments that nothing refers to any more. They cannot be scanned, and any erasure of the topic deletes them."""
+
     def __init__(
         self,
         *,
@@ -87,10 +95,12 @@ class FindMatchesResponse(_message.Message):
         samples: _abc.Iterable[_search_service_pb2.SearchHit] | None = ...,
         unscanned_lists: _abc.Iterable[_builtins.str] | None = ...,
         further_record_count: _builtins.int | None = ...,
+        abandoned_objects: _abc.Iterable[_erasure_service_pb2.SetAsideFolder] | None = ...,
+        has_lost_records: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "further_record_count", b"further_record_count", "records", b"records", "samples", b"samples", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count", "abandoned_objects", b"abandoned_objects", "further_record_count", b"further_record_count", "has_lost_records", b"has_lost_records", "records", b"records", "samples", b"samples", "unscanned_lists", b"unscanned_lists"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__further_record_count: _TypeAlias = _typing.Literal["further_record_count"]  # noqa: Y015
     _WhichOneofArgType__further_record_count: _TypeAlias = _typing.Literal["_further_record_count", b"_further_record_count"]  # noqa: Y015
@@ -457,8 +467,11 @@ class DescribeErasingResponse(_message.Message):
     BACKUP_PROBLEM_FIELD_NUMBER: _builtins.int
     FOLLOW_UPS_FIELD_NUMBER: _builtins.int
     MISSED_FOLLOW_UPS_FIELD_NUMBER: _builtins.int
+    ERASES_SET_ASIDE_RECORDS_FIELD_NUMBER: _builtins.int
     backup_problem: _builtins.str
     """Why the backup rounds that it drives fail."""
+    erases_set_aside_records: _builtins.bool
+    """True if its passes erase the records that an erasure names only for set-aside segments. Version 0.4.0 ignores them."""
     @_builtins.property
     def set_aside_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The set-aside folders."""
@@ -483,10 +496,11 @@ class DescribeErasingResponse(_message.Message):
         backup_problem: _builtins.str = ...,
         follow_ups: _abc.Iterable[_builtins.int] | None = ...,
         missed_follow_ups: _abc.Iterable[_builtins.int] | None = ...,
+        erases_set_aside_records: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "follow_ups", b"follow_ups", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "erases_set_aside_records", b"erases_set_aside_records", "follow_ups", b"follow_ups", "missed_follow_ups", b"missed_follow_ups", "problems", b"problems", "set_aside_folders", b"set_aside_folders"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,6 +10,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
+from millstream_server.broker.archiving.erasing import abandoned_segments
 from millstream_server.broker.archiving.partition import PartitionArchiver
 from millstream_server.broker.archiving.set_aside import UNLISTED
 from millstream_server.broker.replicas.replica import Replica
@@ -33,6 +34,7 @@ class Archiver:
         context.broker.archiving.resume = self.resume
         context.broker.archiving.erase = self.erase
         context.broker.archiving.set_aside_lists = self.set_aside_lists
+        context.broker.archiving.abandoned_objects = self.abandoned_objects
 
     async def run(self) -> None:
         """Inspect the partitions, and start their work, until the task is cancelled."""
@@ -91,17 +93,33 @@ class Archiver:
         progress.partitions = {**progress.partitions, key: partition.inspect()}
         return result
 
-    async def erase(self, key: LogKey, erased: ErasedOffsets) -> bool:
+    async def erase(
+        self, key: LogKey, erased: ErasedOffsets, only_set_aside: ErasedOffsets
+    ) -> bool:
         """Remove erased and deleted records from the archive of a tiered partition. Return True if
         a segment had erased records. Raises ServiceError."""
         partition = self._partition_of(self._context.replicas.find(*key))
         if partition is None:
             raise ServiceError(Reason.NOT_LEADER, "this broker does not lead the partition")
         # A cancelled caller must not let another step begin while a commit is in flight.
-        task = asyncio.create_task(partition.erase(erased), name="broker-erases-from-archive")
+        erasing = partition.erase(erased, only_set_aside)
+        task = asyncio.create_task(erasing, name="broker-erases-from-archive")
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
         return await asyncio.shield(task)
+
+    async def abandoned_objects(self, key: LogKey) -> list[str]:
+        """Return the URLs of a led partition's segments that nothing refers to. An erasure cannot
+        search them, but deletes them. Raises ServiceError."""
+        context = self._context
+        partition = self._partition_of(context.replicas.find(*key))
+        if partition is None:
+            return []
+        try:
+            keys = await abandoned_segments(partition.manifest)
+        except (StoreError, CorruptManifestError) as error:
+            raise ServiceError(Reason.UNAVAILABLE, str(error)) from error
+        return [f"{context.archive.store.url.rstrip('/')}/{each}" for each in keys]
 
     async def set_aside_lists(self, key: LogKey) -> list[str]:
         """Return the URLs of a led partition's lists of set-aside objects whose manifest was lost.

@@ -178,7 +178,7 @@ class PartitionArchiver:
         _log.warning("archiving was resumed", reason=result, **self._names)
         return result
 
-    async def erase(self, erased: ErasedOffsets) -> bool:
+    async def erase(self, erased: ErasedOffsets, only_set_aside: ErasedOffsets) -> bool:
         """See ``Archiver.erase``."""
         async with self._working, self._context.turns:
             try:
@@ -188,7 +188,7 @@ class PartitionArchiver:
                 self._uploading.forget_uploads()
                 if (trimming := Trimming(self.manifest)).is_due(self._context.clock.monotonic_ms()):
                     await trimming.run()
-                return await self._erasing.run(erased)
+                return await self._erasing.run(erased, only_set_aside)
             except ConflictError as error:
                 self._stop(str(error))
                 command = f"millstream topic resume-archiving {self._replica.state.topic}"

@@ -35,7 +35,7 @@ class Plans:
         self, request: pb.PlanErasureRequest, caller: Caller
     ) -> AsyncGenerator[pb.PlanErasureResponse, None]:
         """Serve `PlanErasure`."""
-        plan = Plan(self._context, request)
+        plan = Plan(self._context, self._ledger, request)
         scan = asyncio.create_task(self._scan(plan, caller))
         try:
             while not scan.done():

@@ -22,7 +22,6 @@ from millstream_server.broker.erasing.places import backup_listing, set_aside_li
 from millstream_server.broker.erasing.rules.offsets import (
     aborted_offsets,
     intersections,
-    names_other_records,
 )
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.replicas.archived.listing import Listing
@@ -32,7 +31,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import measure
-from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.erasure.offsets import ErasedRun
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.logs.queries.language.erasure_query import erasure_plan
 from millstream_server.logs.queries.workers import Workers
@@ -158,7 +157,7 @@ class MatchFinder:
         self._search = PartitionSearch(replicas, workers)
 
     async def in_log(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
-        """Scan a leader's log up to its end, and the segments that its archive has set aside."""
+        """Scan a leader's log up to its end."""
         log, epoch = replica.log, replica.state.leader_epoch
         scans = _Scans(log.key, replica.state.topic, wanted)
         stable_end, end = self._reader.end_offset(replica, READ_COMMITTED), log.written_end_offset
@@ -171,24 +170,21 @@ class MatchFinder:
                 (batches, range(stable_end, end)),
             ]
             work += [(batches, offsets) async for offsets in self._aborted(replica, stable_end)]
-            matched: list[ErasedRun] = []
             for step, offsets in work:
                 async for found in scans.run(step, offsets):
-                    matched += _named_runs(found)
-                    yield found
-            async for url, listing in set_aside_listings(self._replicas, log.key):
-                own = ErasedOffsets(matched)
-                async for found in self._in_listing(scans, listing, log.config, listing.offsets):
-                    offsets = range(log.start_offset, log.end_offset)
-                    if names_other_records(_named_runs(found), offsets, log.epochs.epoch_of, own):
-                        raise StorageError(
-                            f"{url} lists matching lines from a copy of this cluster, whose "
-                            "offsets the log uses for other lines; delete that file, and retry"
-                        )
                     yield found
         replica.check_readable()
         if replica.state.leader_epoch != epoch:
             raise ServiceError(Reason.NOT_LEADER, "the leader changed during the scan")
+
+    async def in_set_aside(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
+        """Scan the segments that a leader's archive has set aside."""
+        log = replica.log
+        scans = _Scans(log.key, replica.state.topic, wanted)
+        with scans.reporting():
+            async for listing in set_aside_listings(self._replicas, log.key):
+                async for found in self._in_listing(scans, listing, log.config, listing.offsets):
+                    yield found
 
     def _check_archive(self, replica: Replica) -> None:
         """Archived records that contradict the log cannot be scanned until they are set aside."""
@@ -293,13 +289,6 @@ async def _unless_deleted(
             if response.error != Reason.OFFSET_OUT_OF_RANGE.number:
                 return response
     return pb.SearchSpanResponse()
-
-
-def _named_runs(found: Found) -> list[ErasedRun]:
-    """Return the records that the erasure may remove because of a scan."""
-    records = (piece.record for piece in found.pieces)
-    pieces = [ErasedRun(each.offset, each.offset + 1, each.leader_epoch) for each in records]
-    return [*found.ranges, *pieces]
 
 
 def _runs_of(matched: Iterable[pb.MatchedRun]) -> list[ErasedRun]:

@@ -1,16 +1,19 @@
 """Collects all matches of an erasure's query in one partition."""
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.erasing.finding import Found, MatchFinder, Wanted
-from millstream_server.broker.erasing.rules.offsets import unscanned_offsets
+from millstream_server.broker.erasing.places import has_unscanned_backup
+from millstream_server.broker.erasing.rules.offsets import divide_set_aside, unscanned_offsets
 from millstream_server.broker.erasing.rules.samples import SAMPLES_MAX, shortened
 from millstream_server.broker.erasing.split_lines import SplitLineFinder
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, PartitionId, set_aside_id
 from millstream_server.erasure.wire import encode_records
 from millstream_server.logs.queries.workers import Workers
 from millstream_server.storage.model.log_key import LogKey
@@ -47,14 +50,15 @@ async def find_matches(
     response = pb.FindMatchesResponse()
     runs: list[ErasedRun] = []
     further: list[ErasedRun] = []
+    set_aside: list[ErasedRun] = []
 
-    async def collect(scans: AsyncIterator[Found]) -> list[range]:
+    async def collect(scans: AsyncIterator[Found], matched: list[ErasedRun] = runs) -> list[range]:
         covered = []
         async for found in scans:
             if found.covered:
                 covered.append(found.covered)
-            runs.extend(found.ranges)
-            check_run_count(len(runs))
+            matched.extend(found.ranges)
+            check_run_count(len(matched))
             if len(further) < RUNS_MAX:  # No erasure could hold more.
                 further.extend(found.further)
             response.samples.extend(
@@ -74,8 +78,13 @@ async def find_matches(
         replica.state.check_high_watermark_current()
         await collect(finder.in_log(replica, wanted))
         start_offset, epoch = replica.log.start_offset, replica.state.leader_epoch
-        if (set_aside_lists := replicas.context.archiving.set_aside_lists) is not None:
-            response.unscanned_lists.extend(await set_aside_lists(key))
+        in_set_aside = partial(finder.in_set_aside, replica)
+        await collect(in_set_aside(wanted), set_aside)
+        lines = await SplitLineFinder(in_set_aside, workers, topic, wanted).find()
+        set_aside += lines.ranges
+        further += lines.further
+        response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
+        await _add_unscanned_copies(replicas, replica, response)
     covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
 
     async def scan_again(wanted: Wanted) -> AsyncIterator[Found]:
@@ -90,7 +99,14 @@ async def find_matches(
     response.samples.extend(lines.samples[: SAMPLES_MAX - len(response.samples)])
 
     def summarize() -> None:
-        response.records.CopyFrom(encode_records({key: ErasedOffsets(runs + lines.ranges)}))
+        own = ErasedOffsets(runs + lines.ranges)
+        partitions: dict[PartitionId, ErasedOffsets] = {key: own}
+        if replica is not None and set_aside:
+            log = replica.log
+            offsets = range(log.start_offset, log.end_offset)
+            shared, apart = divide_set_aside(set_aside, offsets, log.epochs.epoch_of, own, epoch)
+            partitions = {key: own | shared, set_aside_id(*key): apart}
+        response.records.CopyFrom(encode_records(partitions))
         response.further_record_count = ErasedOffsets(further + lines.further).count
 
     await run_job(replicas.context.reads, summarize)
@@ -103,3 +119,16 @@ async def find_matches(
             last_epoch=epoch,
         )
     return response
+
+
+async def _add_unscanned_copies(
+    replicas: Replicas, replica: Replica, response: pb.FindMatchesResponse
+) -> None:
+    context, key = replicas.context, replica.log.key
+    archiving = context.archiving
+    if archiving.set_aside_lists is not None:
+        response.unscanned_lists.extend(await archiving.set_aside_lists(key))
+    if archiving.abandoned_objects is not None:
+        for url in await archiving.abandoned_objects(key):
+            response.abandoned_objects.add(node_id=context.node_id, path=url)
+    response.has_lost_records = await has_unscanned_backup(replicas, replica)

@@ -1,7 +1,7 @@
 """Runs this broker's passes over the topics of pending erasures, and reports them."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 import structlog
 
@@ -23,7 +23,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.wiping.wiper import Wiper
 from millstream_server.cluster.backup_calls import report_erasure
-from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets, PartitionId, set_aside_id
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
@@ -78,7 +78,8 @@ class Passes:
 
     async def _wipe_all(self, erasure: metadata_pb.Erasure) -> None:
         number = erasure.number
-        self._broker.check_session()
+        if not self._broker.cluster.in_session():
+            raise _waiting("it is starting, or reconnecting to the controller")
         if self._context.image.backups.is_importing:
             raise _waiting("the cluster is being restored")
         current = self._passes[number] = current_progress(erasure, self._passes.get(number))
@@ -88,7 +89,7 @@ class Passes:
             problems = []
             for topic, key in remaining:
                 try:
-                    await self._wipe(topic, key, partitions.get(key, ErasedOffsets()), current)
+                    await self._wipe(topic, key, partitions, current)
                 except ServiceError as error:
                     problems.append(f"{topic.name}-{key.partition}: {error.message}")
             if problems:
@@ -110,8 +111,13 @@ class Passes:
         _log.info("finished a pass of an erasure", erasure=number, pass_number=current.number)
 
     async def _wipe(
-        self, topic: TopicState, key: LogKey, erased: ErasedOffsets, current: PassProgress
+        self,
+        topic: TopicState,
+        key: LogKey,
+        partitions: Mapping[PartitionId, ErasedOffsets],
+        current: PassProgress,
     ) -> None:
+        erased = partitions.get(key, NO_OFFSETS)
         context, epoch = self._context, topic.partitions[key.partition].leader_epoch
         if context.image.backups.source(*key) is not None:
             raise _waiting("the partition is being restored")
@@ -125,7 +131,8 @@ class Passes:
         found, current.found = current.found, True
         found |= await self.wiper.wipe_replica(replica, erased)
         if leader_id == self._broker.node_id:
-            found |= await self.wiper.wipe_archive(replica, erased)
+            only_set_aside = partitions.get(set_aside_id(*key), NO_OFFSETS)
+            found |= await self.wiper.wipe_archive(replica, erased, only_set_aside)
         current.found, current.wiped[key] = found, epoch
 
     async def _check_reconciled(

@@ -6,23 +6,22 @@ from collections.abc import Iterator, Sequence
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_metadata.topics.topic_config import settings
-from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
-from millstream_server.archive.manifests.format import ref_of
-from millstream_server.archive.manifests.names import root_of
-from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.format.point import Point
-from millstream_server.backup.points import read_point
 from millstream_server.broker.erasing.alert_copies import find_alert_copies
 from millstream_server.broker.erasing.context import ErasingContext
+from millstream_server.broker.erasing.ledger import Ledger
 from millstream_server.broker.erasing.matches import check_run_count
+from millstream_server.broker.erasing.places import committed_point, unrecorded_backup_url
 from millstream_server.broker.erasing.rules.plans import (
     add_matches,
+    backup_warnings,
     check_request,
+    check_set_aside_support,
     unscanned_topics,
+    without_dropped,
 )
 from millstream_server.broker.erasing.rules.selection import Target, select_targets
-from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
 
@@ -34,9 +33,12 @@ _SCAN_S = 86_400.0
 class Plan:
     """The query of an erasure and its matches. A plan exists only in one broker's memory."""
 
-    def __init__(self, context: ErasingContext, wanted: pb.PlanErasureRequest) -> None:
+    def __init__(
+        self, context: ErasingContext, ledger: Ledger, wanted: pb.PlanErasureRequest
+    ) -> None:
         """Raises ServiceError if the request is invalid."""
         self._context = context
+        self._ledger = ledger
         #: After ``scan``, its topics are the names of the targets.
         self.wanted = wanted
         self.summary = pb.ErasurePlan(
@@ -76,14 +78,25 @@ class Plan:
                     tasks.create_task(self._scan_each(remaining))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+        unscanned = without_dropped(self.records, await self._earlier_unscanned())
         self.summary.unscanned_topics.extend(
-            unscanned_topics(self.records, targets, entries, context.image)
+            unscanned_topics(unscanned, targets, entries, context.image)
         )
         await self._find_other_copies()
+        unrecorded_url = await unrecorded_backup_url(context.replicas.context)
+        self.summary.warnings.extend(backup_warnings(self.summary, context.image, unrecorded_url))
+
+    async def _earlier_unscanned(self) -> list[pb.UnscannedRange]:
+        topic_ids = {each.topic_id for each in self.records.unscanned}
+        ranges: list[pb.UnscannedRange] = []
+        for number, erasure in self._context.image.backups.erasures.items():
+            if not topic_ids.isdisjoint(erasure.topic_ids):
+                ranges += (await self._ledger.records(number)).unscanned
+        return ranges
 
     async def _candidates(self) -> list[Target]:
         broker = self._context.replicas.context
-        point, image = await _committed_point(broker), self._context.image
+        point, image = await committed_point(broker), self._context.image
         existing = [
             Target(
                 topic.name,
@@ -144,7 +157,9 @@ class Plan:
 
     async def _find_other_copies(self) -> None:
         summary = self.summary
-        for node_id, broker in (await self._context.describe_brokers(self.topic_ids)).items():
+        brokers = await self._context.describe_brokers(self.topic_ids)
+        check_set_aside_support(self.records, brokers.values())
+        for node_id, broker in brokers.items():
             if broker is None:
                 summary.warnings.append(
                     f"broker {node_id} is down; when it returns, it erases the records and deletes "
@@ -160,16 +175,3 @@ class Plan:
             "if that value must go too, erase again with only that part"
             for name in sorted(set(copies.similar_fields))
         )
-
-
-async def _committed_point(broker: BrokerContext) -> Point | None:
-    image = broker.cluster.image
-    if (commit := image.backups.commit) is None:
-        return None
-    problem = f"broker {broker.node_id} cannot read the continuous backup, so nothing was erased"
-    if broker.archive is None:
-        raise ServiceError(Reason.INVALID_CONFIG, f"{problem}: set its archive.url")
-    try:
-        return await read_point(broker.archive.store, root_of(image), ref_of(commit.point))
-    except StoreError as error:
-        raise ServiceError(Reason.UNAVAILABLE, f"{problem}: {error}", indeterminate=False) from None

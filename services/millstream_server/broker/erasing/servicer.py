@@ -223,6 +223,7 @@ class Erasing:
             backup_problem=backups.error or backups.cleanup_error,
             follow_ups=self._follow_ups.numbers,
             missed_follow_ups=sorted(self._follow_ups.missed),
+            erases_set_aside_records=True,
         )
 
 

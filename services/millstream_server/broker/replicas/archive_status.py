@@ -49,6 +49,7 @@ class ArchiveProgress:
         self.checked_end: Callable[[LogKey, int], int] = lambda _key, _wanted_end: 0
         # ``Archiver.resume``, if the broker has an archive.
         self.resume: Callable[[LogKey], Awaitable[str]] | None = None
-        # ``Archiver.erase`` and ``Archiver.set_aside_lists``, likewise.
-        self.erase: Callable[[LogKey, ErasedOffsets], Awaitable[bool]] | None = None
+        # The methods of ``Archiver`` for erasures, likewise.
+        self.erase: Callable[[LogKey, ErasedOffsets, ErasedOffsets], Awaitable[bool]] | None = None
+        self.abandoned_objects: Callable[[LogKey], Awaitable[list[str]]] | None = None
         self.set_aside_lists: Callable[[LogKey], Awaitable[list[str]]] | None = None

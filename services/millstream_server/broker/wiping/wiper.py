@@ -17,7 +17,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
-from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.leftovers import remove_unused_files, set_aside_folders
 from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
@@ -130,7 +130,9 @@ class Wiper:
                 )
         await run_job(self._thread, partial(files.sync_directory, folder))
 
-    async def wipe_archive(self, replica: Replica, erased: ErasedOffsets) -> bool:
+    async def wipe_archive(
+        self, replica: Replica, erased: ErasedOffsets, only_set_aside: ErasedOffsets = NO_OFFSETS
+    ) -> bool:
         """Remove the erased records from the archive. A leader calls this after ``wipe_replica``,
         so that it cannot upload them again. Return True if a segment had erased records."""
         context, log = self._context, replica.log
@@ -140,7 +142,7 @@ class Wiper:
             raise ServiceError(
                 Reason.UNAVAILABLE, "the leader has no archive: set archive.url, and restart it"
             )
-        is_found = await context.archiving.erase(log.key, erased)
+        is_found = await context.archiving.erase(log.key, erased, only_set_aside)
         with _as_service_error(replica):
             await self._remove_leftovers(log)  # The downloaded segments have the records.
         return is_found

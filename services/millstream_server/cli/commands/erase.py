@@ -118,6 +118,8 @@ def _erase(
         )
         reports.show_further_records(output, plan)
         output.show(reports.plan_document(plan))
+        if not effects:
+            _check_earlier_erasures(invocation, client, plan)
         return
     if not invocation.assume_yes:
         reports.show_further_records(output, plan)
@@ -140,6 +142,31 @@ def _erase(
             f"erasure {number} is not complete yet: it waits for "
             f"{'; '.join(reports.obstacles(status))}; `millstream erase status` shows its progress"
         )
+
+
+def _check_earlier_erasures(
+    invocation: Invocation, client: ErasureClient, plan: pb.ErasurePlan
+) -> None:
+    """The leaders have no match as soon as an erasure has begun, so a script that retries the
+    command must not take that for success."""
+    earlier = [
+        status
+        for status in client.list_erasures().erasures
+        if any(topic in plan.record_counts for topic in status.topics)
+    ]
+    for status in earlier:
+        for line in reports.remaining_work(status):
+            invocation.output.warn(line)
+    # Only a new erasure can make up for missed alerts, and this plan has found none.
+    unfinished = [each for each in earlier if not (each.is_complete or each.missed_alerts)]
+    if unfinished:
+        problem = (
+            f"erasure {unfinished[0].number} of these topics is not complete yet, so the text may "
+            "remain; `millstream erase status` shows its progress"
+        )
+        if not invocation.dry_run:
+            raise CommandError(problem)
+        invocation.output.warn(problem)
 
 
 def _wait(

@@ -1,5 +1,6 @@
 """Shows the plan and the progress of an erasure."""
 
+from itertools import filterfalse
 from typing import Any
 
 from millstream.v1 import erasure_service_pb2 as pb
@@ -27,11 +28,20 @@ def effects(plan: pb.ErasurePlan) -> str:
     counts = {
         "record": sum(plan.record_counts.values()),
         "alert record": plan.alert_count,
-        "set-aside folder": len(plan.set_aside_folders),
+        "set-aside folder": len(plan.set_aside_folders) - len(_abandoned_urls(plan)),
+        "unused archive object": len(_abandoned_urls(plan)),
     }
     if plan.unscanned_topics and not any(counts.values()):
         return f"the unscanned deleted records of {counted(len(plan.unscanned_topics), 'topic')}"
     return " and ".join(counted(count, noun) for noun, count in counts.items() if count)
+
+
+def _abandoned_urls(plan: pb.ErasurePlan) -> list[str]:
+    return [each.path for each in plan.set_aside_folders if _is_in_archive(each)]
+
+
+def _is_in_archive(folder: pb.SetAsideFolder) -> bool:
+    return "://" in folder.path
 
 
 def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> None:
@@ -50,7 +60,13 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
                 f"{each.name}={each.value.decode(errors='replace')}" for each in record.headers
             )
             output.note(f"    headers: {visible(' '.join(pairs))}")
-    for folder in plan.set_aside_folders:
+    urls = _abandoned_urls(plan)
+    if urls:
+        output.warn(
+            f"the archive has {counted(len(urls), 'unused object')}, such as {urls[0]}; the "
+            "erasure deletes such objects, which cannot be searched"
+        )
+    for folder in filterfalse(_is_in_archive, plan.set_aside_folders):
         output.warn(
             f"a repair on broker {folder.node_id} has set aside {folder.path}, which cannot be "
             "searched; the erasure deletes the whole folder"
@@ -60,7 +76,8 @@ def show_plan(output: Output, plan: pb.ErasurePlan, *, shows_samples: bool) -> N
             f"some trimmed, expired or deleted records of {', '.join(plan.unscanned_topics)} "
             "cannot be scanned; the erasure drops them whether or not they match, also from a "
             "separate backup at its next `millstream backup URL`; to keep the other lines, first "
-            "restore them with `millstream restore --topic`, and erase from that topic too"
+            "restore them with `millstream restore --topic NAME --as NEW --from URL`, and erase "
+            "from that topic too"
         )
     for warning in plan.warnings:
         output.warn(warning)
@@ -140,14 +157,18 @@ def obstacles(status: pb.ErasureStatus) -> list[str]:
     return [f"{name}: {problem}" if problem else name for name, problem in found]
 
 
+def remaining_work(status: pb.ErasureStatus) -> list[str]:
+    """Return a sentence about each place that may still have the records of an erasure."""
+    lines = [f"erasure {status.number} waits for {text}" for text in obstacles(status)]
+    lines += [f"erasure {status.number}: {text}" for text in _backup_advice(status)]
+    if status.missed_alerts:
+        lines.append(f"erasure {status.number}: {MISSED_ALERTS}")
+    return lines
+
+
 def show_erasures(output: Output, listing: pb.ListErasuresResponse) -> None:
     """Print a table of erasures, followed by their remaining work."""
-    footer = []
-    for status in listing.erasures:
-        footer += [f"erasure {status.number} waits for {text}" for text in obstacles(status)]
-        footer += [f"erasure {status.number}: {text}" for text in _backup_advice(status)]
-        if status.missed_alerts:
-            footer.append(f"erasure {status.number}: {MISSED_ALERTS}")
+    footer = [line for status in listing.erasures for line in remaining_work(status)]
     rows = list(map(status_document, listing.erasures))
     cells = [{**row, "topics": ", ".join(row["topics"])} for row in rows]  # Wraps between names.
     output.show(rows, Table(_COLUMNS, cells, empty="No erasures.", footer=footer))
@@ -157,7 +178,9 @@ def show_other_copies(output: Output, status: pb.ErasureStatus, *, has_archive: 
     """Name the copies that the cluster cannot reach."""
     for text in _backup_advice(status):
         output.warn(text)
-    copies = "a bucket's replicas, " if has_archive or status.separate_backups else ""
+    copies = (
+        "copies of the archive or of a backup, " if has_archive or status.separate_backups else ""
+    )
     output.note(
         f"an erasure cannot reach {copies}disk snapshots, the senders' files, or the copies "
         "that consumers and alert destinations have received"

@@ -57,3 +57,24 @@ def names_other_records(
         for start, end, epoch in runs
         for offset in range(max(start, log_offsets.start), min(end, log_offsets.stop))
     )
+
+
+def divide_set_aside(
+    runs: Iterable[ErasedRun],
+    log_offsets: range,
+    epoch_of: Callable[[int], int | None],
+    own: ErasedOffsets,
+    leader_epoch: int,
+) -> tuple[ErasedOffsets, ErasedOffsets]:
+    """Return the set-aside matches that may be erased everywhere, and those that may be erased only
+    from set-aside segments, because the log has, had or may get other records in their place."""
+    shared: list[ErasedRun] = []
+    apart: list[ErasedRun] = []
+    for run in runs:
+        was_trimmed = run.start < log_offsets.start and not own.overlaps(run.start, run.end)
+        may_be_written = run.end > log_offsets.stop and run.leader_epoch >= leader_epoch
+        if was_trimmed or may_be_written or names_other_records([run], log_offsets, epoch_of, own):
+            apart.append(run)
+        else:
+            shared.append(run)
+    return ErasedOffsets(shared), ErasedOffsets(apart)

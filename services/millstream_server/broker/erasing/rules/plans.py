@@ -1,13 +1,19 @@
 """Checks the request for an erasure, and sums up the scans of its partitions."""
 
-from collections.abc import Collection, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from operator import attrgetter
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
 from millstream_server.broker.erasing.rules.samples import SAMPLES_MAX
 from millstream_server.broker.erasing.rules.selection import Target
+from millstream_server.erasure.offsets import PartitionId, is_set_aside_id
 from millstream_server.erasure.wire import record_count
 from millstream_server.logs.queries.language.erasure_query import has_vacuous_term
 from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
@@ -63,9 +69,69 @@ def add_matches(
     summary.record_counts[topic] += record_count(found.records)
     summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
     summary.warnings.extend(
-        f"the set-aside objects that {url} lists cannot be scanned; delete them yourself"
+        f"the set-aside objects that {url} lists cannot be scanned, and may have the text; delete "
+        "that list and erase again, which deletes the objects"
         for url in found.unscanned_lists
     )
+    summary.set_aside_folders.extend(found.abandoned_objects)
+    lost = (
+        f"the continuous backup has records that a log of {topic} has lost, which are not scanned "
+        f"and may have the text; save them with `millstream restore --topic {topic} --as NAME` if "
+        "you need them, discard them with `millstream backup --force`, and erase from NAME too"
+    )
+    if found.has_lost_records and lost not in summary.warnings:
+        summary.warnings.append(lost)
+
+
+def check_set_aside_support(
+    records: pb.ErasedRecords, brokers: Iterable[DescribeErasingResponse | None]
+) -> None:
+    """Raise ServiceError if a running broker would ignore some of the records."""
+    is_needed = any(is_set_aside_id(runs.topic_id) for runs in records.runs)
+    if is_needed and not all(each.erases_set_aside_records for each in brokers if each):
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            "set-aside segments have matches that version 0.4.0 cannot erase, so nothing was "
+            "erased; upgrade all brokers first",
+        )
+
+
+def backup_warnings(summary: pb.ErasurePlan, image: Image, unrecorded_url: str) -> list[str]:
+    """Name the backups that may have matches which the cluster lacks. If anything matches, the
+    erasure's status names the separate backups instead."""
+    warnings = []
+    if unrecorded_url:
+        warnings.append(
+            "the archive has a backup that this cluster has no record of, which is not scanned and "
+            f"may have the text; restore what you need from it, delete {unrecorded_url}, run "
+            "`millstream backup`, and erase again"
+        )
+    if not any(summary.record_counts.values()):
+        warnings += (
+            f"the separate backup {url} is not scanned, and after a rollback it may have records "
+            f"that the cluster lacks; `millstream backup {url}` checks this, and names the remedy"
+            for url in sorted(image.backups.destinations)
+        )
+    return warnings
+
+
+def without_dropped(
+    records: pb.ErasedRecords, earlier: Iterable[pb.UnscannedRange]
+) -> pb.ErasedRecords:
+    """Return the unscanned ranges that earlier erasures have not dropped completely. A deleted
+    offset is never written again, so leader epochs do not matter."""
+    dropped: defaultdict[PartitionId, list[range]] = defaultdict(list)
+    for each in earlier:
+        dropped[each.topic_id, each.partition].append(range(each.start_offset, each.end_offset))
+    remaining = pb.ErasedRecords()
+    for each in records.unscanned:
+        offset = each.start_offset
+        for part in sorted(dropped[each.topic_id, each.partition], key=attrgetter("start")):
+            if part.start <= offset:
+                offset = max(offset, part.stop)
+        if offset < each.end_offset:
+            remaining.unscanned.append(each)
+    return remaining
 
 
 def unscanned_topics(

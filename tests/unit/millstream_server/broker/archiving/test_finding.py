@@ -3,6 +3,9 @@
 import pytest
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.broker.erasing import places
 from millstream_server.broker.erasing.finding import MatchFinder, Wanted
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.erasure.offsets import ErasedOffsets
@@ -15,8 +18,9 @@ from tests.unit.millstream_server.logs.queries.test_sealed_service import Worker
 async def find(brokers, query, **options):
     """Return the offsets of the matches, and of the samples."""
     finder = MatchFinder(brokers.leader.app.replicas, Worker())
-    pieces = finder.in_log(brokers.leader.replica(TOPIC), Wanted(query, **options))
-    found = [piece async for piece in pieces]
+    arguments = brokers.leader.replica(TOPIC), Wanted(query, **options)
+    scans = finder.in_log, finder.in_set_aside
+    found = [piece for scan in scans async for piece in scan(*arguments)]
     erased = ErasedOffsets(run for piece in found for run in piece.ranges)
     samples = sorted(hit.record.offset for piece in found for hit in piece.samples)
     return erased.within(0, 1 << 40, leader_epoch=1), samples
@@ -61,3 +65,26 @@ async def test_segments_that_an_unclean_election_has_set_aside_are_scanned(broke
     await brokers.elect(2)
     await brokers.context.archiving.resume(brokers.key)
     assert await find(brokers, "0003") == ([3], [3])
+
+
+@pytest.mark.parametrize(("end_offset", "expected"), [(3, False), (4, True)])
+async def test_a_backup_that_is_ahead_of_the_log_is_unscanned(
+    brokers, monkeypatch, end_offset, expected
+):
+    await brokers.write(3, "value")
+    backup = PartitionBackup(
+        partition=0,
+        manifest=ObjectRef.of("000000000001-0-00.backup.json", b""),
+        start_offset=0,
+        log_start_offset=0,
+        end_offset=end_offset,
+        last_epoch=1,
+    )
+    topic = TopicBackup(name=TOPIC, topic_id=brokers.key[0].hex(), partitions=(backup,))
+
+    async def committed_point(broker):
+        return Point(cluster_id="c", sequence=1, cut_ms=1, metadata=b"", topics=(topic,))
+
+    monkeypatch.setattr(places, "committed_point", committed_point)
+    node = brokers.leader
+    assert await places.has_unscanned_backup(node.app.replicas, node.replica(TOPIC)) == expected

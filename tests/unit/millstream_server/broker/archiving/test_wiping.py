@@ -142,3 +142,30 @@ async def test_an_erasure_waits_for_a_conflict_and_then_rewrites_set_aside_segme
     await brokers.store.put(key, b"[]")
     [unreachable] = await brokers.context.archiving.set_aside_lists(brokers.key)
     assert unreachable.endswith(key)
+
+
+async def test_records_that_are_named_only_for_set_aside_segments_leave_them(brokers):
+    await brokers.archive()
+    node = await brokers.start(2)
+    await brokers.elect(2)
+    await brokers.context.archiving.resume(brokers.key)
+    only_set_aside = ErasedOffsets.of_records([(0, 1)])
+    assert await wiper_of(node).wipe_archive(node.replica(TOPIC), ErasedOffsets(), only_set_aside)
+    assert not places(brokers, brokers.lines[0], "node-2")
+    assert places(brokers, brokers.lines[1], "node-2")
+
+
+async def test_the_objects_of_a_deleted_set_aside_list_are_reported_and_erased(unstarted):
+    brokers = unstarted
+    await brokers.start(delete_delay_ms=NEVER_MS)
+    await brokers.archive()
+    node = await brokers.start(2, delete_delay_ms=NEVER_MS)
+    await brokers.elect(2)
+    archiving = brokers.context.archiving
+    await archiving.resume(brokers.key)
+    assert await archiving.abandoned_objects(brokers.key) == []
+    await brokers.store.delete([key for key in brokers.bucket.objects if "set-aside" in key])
+    [url] = await archiving.abandoned_objects(brokers.key)
+    assert url.endswith(".parquet")
+    await wipe(node, TOPIC)
+    assert not places(brokers, brokers.lines[0], "node-2")

@@ -5,16 +5,23 @@ import pytest
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
-from millstream_protocol.v1.broker_erasure_service_pb2 import FindMatchesResponse
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
 from millstream_server.broker.erasing.rules import offsets
 from millstream_server.broker.erasing.rules.plans import (
     add_matches,
+    backup_warnings,
     check_request,
+    check_set_aside_support,
     unscanned_topics,
+    without_dropped,
 )
 from millstream_server.broker.erasing.rules.selection import Target
 from millstream_server.broker.erasing.rules.split_lines import Piece, SplitLines
-from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, set_aside_id
+from millstream_server.erasure.wire import decode_erasure, encode_records
 from millstream_server.logs.queries.language.erasure_query import ErasureQuery, LineContent
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
 
@@ -81,6 +88,45 @@ def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_
     assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
     backed_up = with_erasures(destinations={"url": BackupDestination()})
     assert unscanned_topics(records, targets, ["*"], backed_up) == ["gone", "logs"]
+
+
+def test_unscanned_records_that_earlier_erasures_have_dropped_need_no_warning():
+    def unscanned(start, end, partition=0):
+        return pb.UnscannedRange(partition=partition, start_offset=start, end_offset=end)
+
+    records = pb.ErasedRecords(unscanned=[unscanned(0, 9), unscanned(0, 10), unscanned(0, 1, 1)])
+    remaining = without_dropped(records, [unscanned(5, 9), unscanned(0, 5), unscanned(10, 12)])
+    assert list(remaining.unscanned) == [unscanned(0, 10), unscanned(0, 1, 1)]
+
+
+def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks():
+    backed_up = with_erasures(destinations={"file:///b": BackupDestination()})
+    summary = pb.ErasurePlan(record_counts={"logs": 0})
+    assert backup_warnings(summary, IMAGE, "") == []
+    assert "`millstream backup file:///b`" in backup_warnings(summary, backed_up, "")[0]
+    summary.record_counts["logs"] = 1
+    [warning] = backup_warnings(summary, backed_up, "file:///a/backups")
+    assert "delete file:///a/backups" in warning
+    for _ in range(2):
+        add_matches(summary, "logs", FindMatchesResponse(has_lost_records=True), anywhere=False)
+    [warning] = summary.warnings
+    assert "backup --force" in warning
+
+
+def test_set_aside_matches_in_the_place_of_other_records_are_stored_apart():
+    others = ErasedRun(0, 1, 1), ErasedRun(3, 4, 1), ErasedRun(14, 15, 2)
+    runs = [*others, ErasedRun(12, 13, 1)]
+    shared, apart = offsets.divide_set_aside(runs, range(2, 10), lambda _: 1, ErasedOffsets(), 2)
+    assert (shared.runs, apart.runs) == ((ErasedRun(12, 13, 1),), others)
+    partitions = {set_aside_id(b"0123456789abcdef", 2): ErasedOffsets([ErasedRun(3, 4, 1)])}
+    golden = b"\n\x24\n\x1a0123456789abcdef/set-aside\x10\x02\x18\x01\x22\x02\x03\x01"
+    assert encode_records(partitions).SerializeToString() == golden
+    records = pb.ErasedRecords.FromString(golden)
+    assert decode_erasure(1, records).partitions == partitions
+    current = DescribeErasingResponse(erases_set_aside_records=True)
+    check_set_aside_support(records, [current, None])
+    with pytest.raises(ServiceError, match="upgrade all brokers"):
+        check_set_aside_support(records, [current, DescribeErasingResponse()])
 
 
 def test_trimmed_offsets_that_the_backup_lacks_are_unscanned():
