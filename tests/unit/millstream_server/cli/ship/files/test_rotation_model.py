@@ -12,6 +12,7 @@ from datetime import date, timedelta
 
 import pytest
 
+from tests.fakes.reused_inodes import ReusedInodes
 from tests.fakes.shipping_machine import BANNER, Machine
 
 METHODS = ["rename", "copytruncate", "link", "renamecopy", "copy and delete"]
@@ -114,7 +115,7 @@ class Log:
 class Schedule:
     """Interleaves the steps of writers and rotations with those of the shipper."""
 
-    def __init__(self, machine, seed):
+    def __init__(self, machine, seed, monkeypatch):
         self.machine = machine
         self.chance = chance = random.Random(seed)
         self.interruption = chance.choice([None, "stop", "stop", "crash"])
@@ -126,8 +127,8 @@ class Schedule:
         stems = ["app", "twin"][: chance.choice([1, 1, 2])]
         self.logs = [Log(machine, stem, chance, has_banner) for stem in stems]
         self.written = []
-        # Open files keep their inodes, whose reuse would depend on the machine's other processes.
-        self.pinned = {}
+        folders = [machine.folder, machine.folder.parent / "elsewhere"]
+        self.inodes = ReusedInodes(folders, monkeypatch, is_reusing=seed % 4 > 0)
 
     def run(self):
         chance, machine = self.chance, self.machine
@@ -158,23 +159,20 @@ class Schedule:
             yield
 
     def _perform(self, operation):
-        self._pin_inodes()
+        self._number_files()
         for _ in operation:
-            self._pin_inodes()
+            self._number_files()
             self._ship()
         self._ship()
 
-    def _pin_inodes(self):
-        for folder in (self.machine.folder, self.machine.folder.parent / "elsewhere"):
-            for path in folder.rglob("*.*"):
-                inode = path.stat().st_ino
-                if inode not in self.pinned:
-                    self.pinned[inode] = os.open(path, os.O_RDONLY)
+    def _number_files(self):
+        logs = self.machine.tracker._logs.values() if self.machine.tracker else []
+        contents = [source.content for log in logs for source in log.sources if source.content]
+        self.inodes.number_new_files({content.status().st_ino for content in contents})
 
     def close(self):
         self.machine.crash()
-        for descriptor in self.pinned.values():
-            os.close(descriptor)
+        self.inodes.close()
 
     def _ship(self):
         machine = self.machine
@@ -206,9 +204,9 @@ class Schedule:
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", 25))))
-def test_every_kind_of_rotation_sends_each_line_once(tmp_path, seed):
+def test_every_kind_of_rotation_sends_each_line_once(tmp_path, seed, monkeypatch):
     machine = Machine(tmp_path)
-    schedule = Schedule(machine, seed)
+    schedule = Schedule(machine, seed, monkeypatch)
     print(vars(schedule))
     try:
         schedule.run()

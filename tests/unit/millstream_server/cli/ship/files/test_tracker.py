@@ -586,3 +586,9 @@ def test_a_compressed_file_with_a_reused_inode_does_not_keep_that_position(machi
     machine.write(gzip.compress((machine.folder / "app.log.1").read_bytes()), reused, "wb")
     (machine.folder / "app.log.1").unlink()
     assert machine.run() == ["b"]
+
+
+def test_positions_with_lost_buffered_lines_report_the_gap(machine):
+    restore_positions(machine, "positions_v1_buffered")
+    assert machine.run() == []
+    assert "acknowledged bytes 0 to 7620; those lines are lost" in machine.messages
