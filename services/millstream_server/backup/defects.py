@@ -6,6 +6,21 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.loader import BackupLoader
 
+_CANNOT_RESTORE = "the continuous backup cannot restore all records"
+
+
+def defect_problem(defect: str, url: str) -> str:
+    """Return the problem of a continuous backup that has a ``first_defect``."""
+    return (
+        f"{_CANNOT_RESTORE} of {defect}; restore the object, or run "
+        f"`millstream backup {url} --repair`"
+    )
+
+
+def is_defect_problem(problem: str) -> bool:
+    """Return True for a ``defect_problem``, which a successful round does not solve."""
+    return problem.startswith(_CANNOT_RESTORE)
+
 
 async def first_defect(loader: BackupLoader, root: str, point: Point, suspected: set[str]) -> str:
     """Describe one of the ``suspected`` keys that the point needs and cannot read, or return an

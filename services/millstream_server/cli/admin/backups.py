@@ -23,6 +23,7 @@ from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS, Objec
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.old_versions import old_versions_advice
 from millstream_server.archive.store.opening import open_store
+from millstream_server.backup.defects import is_defect_problem
 from millstream_server.backup.divergence import rival_names
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.lineage import stale_partitions, summarize
@@ -97,6 +98,14 @@ def back_up(invocation: Invocation, url: str, *, repair: bool, force: bool) -> B
                 raise CommandError(error.message, exit_code_of(error.__cause__)) from None
             raise error.__cause__ from None
         raise CommandError(f"{error.message}; see `millstream health`") from error
+
+
+def known_defects(invocation: Invocation) -> list[str]:
+    """Return a missing or corrupt object that the continuous backup is known to need, if any."""
+    problem = ""
+    with suppress(MillstreamError), invocation.admin() as admin:  # The round itself has succeeded.
+        problem = admin.describe_backups().problem
+    return [problem] if is_defect_problem(problem) else []
 
 
 async def _back_up(

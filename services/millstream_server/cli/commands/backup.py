@@ -55,7 +55,7 @@ def create(
                 f"did you mean `millstream backup {close[0]}`? For a new folder, write ./{url}"
             )
     url = url and checked_url(url)
-    from millstream_server.cli.admin.backups import back_up
+    from millstream_server.cli.admin.backups import back_up, known_defects
 
     output = invocation.output
     result = back_up(invocation, url, repair=repair, force=force)
@@ -65,6 +65,8 @@ def create(
     uploaded, repairs = result.uploaded_bytes, result.repairs
     lost = [f"lost {problem}" for problem in repairs.lost]
     problems = [*lost, *result.problems, *map(str, repairs.remaining)]
+    if result.is_continuous and not problems:
+        problems = known_defects(invocation)
     is_complete = not (problems or result.stale_partition_count)
     output.note(
         f"backed up {'the cluster' if is_complete else 'only a part of the cluster'} to "
@@ -103,6 +105,8 @@ def create(
             "the backup has lost records that the cluster no longer has, so only another backup "
             "can restore them; all other records are backed up"
         )
+    if problems:
+        raise CommandError("the backup is incomplete; see `millstream backup status`")
 
 
 def verify(

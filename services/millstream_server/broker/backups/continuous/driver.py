@@ -9,7 +9,7 @@ from millstream.v1.monitoring_service_pb2 import RestorableTopic
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
-from millstream_server.backup.defects import first_defect
+from millstream_server.backup.defects import defect_problem, first_defect
 from millstream_server.backup.rounds.round import Cuts
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
@@ -196,12 +196,7 @@ class Driver:
         if not suspected or published.point is None:
             return ""
         defect = await first_defect(context.pins.loader, published.root, published.point, suspected)
-        if not defect:
-            return ""
-        return (
-            f"the continuous backup cannot restore all records of {defect}; restore the object, "
-            f"or run `millstream backup {context.archive.store.url} --repair`"
-        )
+        return defect_problem(defect, context.archive.store.url) if defect else ""
 
     async def _publish(self) -> Published:
         published = await ensure_published(self._context)
