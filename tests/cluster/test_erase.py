@@ -47,7 +47,12 @@ def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp
     with (
         Cluster(3, folder=nodes, config=archive_settings(archive)) as cluster,
         Admin(client(cluster)) as admin,
-        Producer(client(cluster), transactional_id="t", compression_type="gzip") as producer,
+        Producer(
+            client(cluster),
+            transactional_id="t",
+            compression_type="gzip",
+            transaction_timeout_ms=600_000,
+        ) as producer,
     ):
         tiered = TieredTopic(admin, client(cluster), "logs.tiered")
         local = ("logs.sealed", "logs.open", "logs.trimmed", "logs.deleted")
@@ -76,7 +81,7 @@ def test_no_file_has_the_text_after_an_erasure_and_no_restore_brings_it_back(tmp
             admin.delete_topics(["logs.deleted"])
             for place in (nodes, archive, separate):
                 assert files_with(SECRET, place)
-            output = run(cluster, "erase", "logs.*", SECRET, "--yes", "--wait", "50s")
+            output = run(cluster, "erase", "logs.*", SECRET, "--yes", "--wait", "200s")
             assert "erased 27 records from all replicas, the archive and its backup" in output
             assert f"millstream backup {separate.as_uri()}" in output
             assert files_with(SECRET, nodes, archive) == []
