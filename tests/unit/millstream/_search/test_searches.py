@@ -28,6 +28,8 @@ from millstream import (
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster
 
+pytestmark = pytest.mark.slow
+
 START_MS = 1_700_000_000_000
 LINES = 30
 TAIL = """
@@ -65,7 +67,6 @@ def numbers(hits):
     return [hit.json()["n"] for hit in hits]
 
 
-@pytest.mark.slow
 def test_the_core_fields_of_a_hit_come_from_the_broker(at):
     with Admin(**at) as admin, Producer(**at) as producer:
         admin.create_topics([NewTopic("numbered", 1, 1)])
@@ -172,7 +173,6 @@ def test_another_thread_can_close_a_tail(at):
     closer.join()
 
 
-@pytest.mark.slow
 def test_ctrl_c_stops_a_tail(at):
     command = [sys.executable, "-c", TAIL, at["bootstrap_servers"]]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:

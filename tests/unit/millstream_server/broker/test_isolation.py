@@ -31,6 +31,8 @@ from tests.fakes.mixed_log import (
 from tests.fakes.reading import read
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 DEFAULT, UNCOMMITTED = pb.ISOLATION_LEVEL_UNSPECIFIED, pb.ISOLATION_LEVEL_READ_UNCOMMITTED
 EARLIEST, LATEST = pb.Position(earliest=True), pb.Position(latest=True)
 KAFKA_LATEST, KAFKA_MAX_TIMESTAMP = -1, -3
@@ -126,7 +128,6 @@ def test_a_consumer_reads_the_records_of_its_isolation_level(cluster, config, ex
         assert consumer.position(place) == consumer.end_offsets([place])[place] == end
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "expected"),
     [(Producer.commit_transaction, ["open", "behind"]), (Producer.abort_transaction, ["behind"])],

@@ -50,6 +50,7 @@ def test_an_invalid_archive_location_is_rejected_without_printing_secrets(settin
     assert "Hunter2" not in str(caught.value)
 
 
+@pytest.mark.slow
 async def test_only_an_archive_that_was_never_used_prevents_the_start(
     tmp_path, s3_bucket, monkeypatch
 ):

@@ -10,6 +10,8 @@ from millstream import Admin, NewTopic, Producer, async_search_patterns, search_
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 NOON_MS = 1_769_860_800_000
 ONE_PM = "2026-01-31T13:00:00Z"
 

@@ -10,6 +10,8 @@ from millstream_server.cli.main import main
 from millstream_server.logs.queries import totals
 from millstream_server.logs.queries.search import Search
 
+pytestmark = pytest.mark.slow
+
 SATURDAY_MS = 1_761_343_200_000  # 2025-10-25 00:00 CEST. The next day has 25 hours.
 
 
