@@ -18,6 +18,7 @@ def store_security(address, stored):
         token = security.CreateToken(pb.CreateTokenRequest(user=_USER, description="ü")).secret
         rules = [acl(_USER, "READ", "topic:l*"), acl("*", "ALL", "group:g", deny=True, host="::1")]
         rules.append(acl(_USER, "WRITE", "transactional_id:t*"))
+        rules.append(acl(_USER, "DESCRIBE", "topic:@logs"))
         security.CreateAcls(pb.CreateAclsRequest(acls=rules))
         entity = pb.QuotaEntity(user=_USER)
         security.AlterQuotas(pb.AlterQuotasRequest(entity=entity, set={"request_rate": 1000.5}))
