@@ -1,4 +1,4 @@
-"""What the console shows to users who may read only some of the logs."""
+"""The console for users who may read only some of the logs."""
 
 import pytest
 from playwright.sync_api import expect

@@ -34,7 +34,7 @@ class BackedUpCluster:
         self.former_topic_ids = ()
         self.erasure_ids = ()
         self.has_leader = True
-        # What the cluster has recorded about the backup.
+        # The cluster's record of the backup.
         self.recorded_ms = 0
         self.applied_erasure = 0
 

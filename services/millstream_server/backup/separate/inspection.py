@@ -25,7 +25,7 @@ from millstream_server.storage.model.log_key import LogKey
 
 
 class Discards(Struct, frozen=True):
-    """What a backup with ``force`` would discard."""
+    """The records that a backup with ``force`` would discard."""
 
     # The topics and partitions that have records which the cluster lacks.
     names: list[str]
