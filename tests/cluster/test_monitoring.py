@@ -185,11 +185,10 @@ def check_panels(prometheus: Prometheus, admin: Admin) -> None:
 
 def break_archive(prometheus: Prometheus, topic: TieredTopic, folder: Path) -> set[str]:
     """Cause each fault of the archive, and return the alerts. Deleting the topic clears them."""
-    markers = folder / CLUSTER_ID / "markers"
-    hidden = markers.rename(folder / "hidden")
+    hidden = folder.rename(folder.with_name("hidden"))
     topic.append()
     seen = prometheus.wait_firing("ArchiveUnusable", "ArchiveBacklog")
-    hidden.rename(markers)
+    hidden.rename(folder)
     topic.wait_until_evicted()
     topic.contradict()
     topic.lose_objects()
