@@ -23,6 +23,7 @@ from millstream_server.archive.store.interface import Listed, ObjectStore
 from millstream_server.archive.store.location import Location
 from millstream_server.archive.store.source import Source
 from millstream_server.archive.store.threads import StoreThreads
+from millstream_server.archive.store.version_listing import UnsupportedListingError
 from millstream_server.archive.store.workarounds import Request, Workaround
 
 if TYPE_CHECKING:
@@ -101,7 +102,7 @@ class BucketStore(ObjectStore):
 
         try:
             return await self._threads.run(search)
-        except NotImplementedError:
+        except UnsupportedListingError:
             return None
         except (OSError, HTTPException, ParseError, ValueError) as error:
             if isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES:

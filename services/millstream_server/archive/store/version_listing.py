@@ -10,6 +10,10 @@ from xml.etree import ElementTree
 from millstream_server.archive.store.signed_requests import SignedRequests
 
 
+class UnsupportedListingError(Exception):
+    """The server has ignored the request for versions, and has returned another listing."""
+
+
 class _Entry(NamedTuple):
     """A version or a delete marker."""
 
@@ -30,7 +34,8 @@ class VersionListing(SignedRequests):
         )
 
     def has_old_version(self, folder: str, until_ms: int) -> bool:
-        """Return True if a folder has a version that was replaced or deleted by some time."""
+        """Return True if a folder has a version that was replaced or deleted by some time. Raises
+        UnsupportedListingError."""
         histories = groupby(self._entries(f"{self._prefix}{folder}/"), attrgetter("path"))
         return any(_has_old_version(entries, until_ms) for _, entries in histories)
 
@@ -41,7 +46,7 @@ class VersionListing(SignedRequests):
             query = {"versions": "", "prefix": prefix, **markers}
             page = ElementTree.fromstring(self.send("GET", "", query))
             if not page.tag.endswith("ListVersionsResult"):
-                raise NotImplementedError  # The server has ignored the parameter.
+                raise UnsupportedListingError
             elements = *page.iterfind("{*}Version"), *page.iterfind("{*}DeleteMarker")
             yield from sorted(map(_entry_of, elements))
             if page.findtext("{*}IsTruncated") != "true":

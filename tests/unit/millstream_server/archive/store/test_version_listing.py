@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.archive.store.location import parse_url
-from millstream_server.archive.store.version_listing import VersionListing
+from millstream_server.archive.store.version_listing import UnsupportedListingError, VersionListing
 
 
 class ScriptedListing(VersionListing):
@@ -45,7 +45,7 @@ def test_delete_markers_have_no_records():
 
 
 def test_a_response_that_is_no_complete_listing_gives_no_verdict():
-    with pytest.raises(NotImplementedError):
+    with pytest.raises(UnsupportedListingError):
         ScriptedListing("<ListBucketResult/>").has_old_version("data", 0)
     with pytest.raises(ValueError, match="does not advance"):
         ScriptedListing(page(next_key="a"), page(next_key="a")).has_old_version("data", 0)
