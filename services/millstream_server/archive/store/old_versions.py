@@ -19,9 +19,10 @@ _FIRST_CONTENT = b"Millstream checks whether this bucket keeps old versions.\n"
 _VERSION_PREFIX = b"version="
 
 
-def witness_key(root: str, erasure: int) -> str:
-    """Return the key of an erasure's witness in an archive or a backup."""
-    return f"{root}/erasures/{erasure}"
+def witness_key(root: str, number: int, erasure_id: bytes) -> str:
+    """Return the key of an erasure's witness in an archive or a backup. The number alone would not
+    do: a rollback repeats it, and the earlier witness is older than the new erasure's versions."""
+    return f"{root}/erasures/{number}-{erasure_id.hex()}"
 
 
 def old_versions_advice(url: str) -> str:

@@ -54,6 +54,11 @@ class Cut(Struct, frozen=True, kw_only=True):
     # The ids of all deleted topics. None: the broker does not know all of them.
     former_topic_ids: tuple[bytes, ...] | None = None
 
+    @property
+    def last_erasure_id(self) -> bytes:
+        """The id of the newest erasure. It is empty if there is none, or if it is not known."""
+        return self.erasure_ids[-1] if self.erasure_ids else b""
+
     def partitions(self) -> dict[LogKey, tuple[str, CutPartition]]:
         """Return all partitions, with the names of their topics."""
         return {

@@ -50,10 +50,9 @@ class RoundProgress:
 
     def note_cut(self, cut: Cut) -> None:
         """Forget a checkpoint that was stored with other erasures."""
-        erasure_id = cut.erasure_ids[-1] if cut.erasure_ids else b""
-        if erasure_id != self._erasure_id:
+        if cut.last_erasure_id != self._erasure_id:
             self._checkpointed = {}
-        self._erasure_id = erasure_id
+        self._erasure_id = cut.last_erasure_id
 
     def note_copy(self, key: LogKey, backup: PartitionBackup) -> None:
         """Remember the result of a copy."""

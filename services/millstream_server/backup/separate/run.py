@@ -158,7 +158,7 @@ class SeparateBackup:
         is_clean = await self._collect(point, previous)
         has_old_versions = False
         if is_clean and cut.erasure:
-            key = witness_key(self._root, cut.erasure)
+            key = witness_key(self._root, cut.erasure, cut.last_erasure_id)
             had_objects = self._ticket.sequence > 1
             has_old_versions = await old_versions_remain(self._store, key, had_objects=had_objects)
             is_clean = not has_old_versions

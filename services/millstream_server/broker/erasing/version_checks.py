@@ -56,11 +56,12 @@ class VersionChecks:
         while remaining := set(self._undecided()) - checked:
             number = max(remaining)
             image = broker.cluster.image
+            erasure = image.backups.erasures[number]
             try:
                 self.verdicts[number] = await old_versions_remain(
                     broker.archive.store,
-                    witness_key(root_of(image), number),
-                    topic_ids=image.backups.erasures[number].topic_ids,
+                    witness_key(root_of(image), number, erasure.erasure_id),
+                    topic_ids=erasure.topic_ids,
                 )
             except StoreError as error:
                 self.problem = str(error)

@@ -1,9 +1,14 @@
 """A witness shows whether a bucket still has the objects that an erasure has replaced."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from millstream_metadata.backups import BackupState
+from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
+from millstream_server.broker.erasing.version_checks import VersionChecks
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
 
 
@@ -69,7 +74,7 @@ async def test_a_store_without_versions_gets_no_witness():
 
 
 async def test_a_listing_of_versions_overrules_the_witness():
-    store, key = VersionedStore(), witness_key("cluster/archive", 1)
+    store, key = VersionedStore(), witness_key("cluster/archive", 1, b"id")
     store.listed = set()
     assert not await old_versions_remain(store, key)
     store.versions.clear()
@@ -79,10 +84,35 @@ async def test_a_listing_of_versions_overrules_the_witness():
     assert not await old_versions_remain(store, key, topic_ids=[b"\x0b"])
 
 
+async def verdict_on_first_erasure(store, erasure_id):
+    erasure = Erasure(erasure_id=erasure_id, are_replicas_clean=True, is_backup_clean=True)
+    image = SimpleNamespace(
+        cluster_id="cluster",
+        archive=SimpleNamespace(archive_id="archive"),
+        backups=BackupState(erasures={1: erasure}),
+    )
+    broker = SimpleNamespace(
+        cluster=SimpleNamespace(image=image),
+        archive=SimpleNamespace(store=store),
+        clock=SimpleNamespace(monotonic_ms=lambda: 0),
+    )
+    checks = VersionChecks(broker)
+    await checks.refresh(wait_s=60)
+    return checks.verdicts[1]
+
+
+async def test_an_erasure_whose_number_a_rollback_has_repeated_gets_its_own_witness():
+    store = VersionedStore()
+    assert await verdict_on_first_erasure(store, b"before the rollback")
+    store.versions.clear()
+    assert not await verdict_on_first_erasure(store, b"before the rollback")
+    assert await verdict_on_first_erasure(store, b"after the rollback")
+
+
 async def test_the_stored_witness_keeps_its_key_and_its_format():
-    golden_key, golden_content = "cluster/archive/erasures/7", b"version=v1"
+    golden_key, golden_content = "cluster/archive/erasures/7-0a0b", b"version=v1"
     writer, reader = VersionedStore(), VersionedStore()
-    await old_versions_remain(writer, witness_key("cluster/archive", 7))
+    await old_versions_remain(writer, witness_key("cluster/archive", 7, b"\x0a\x0b"))
     assert await writer.get(golden_key) == golden_content
     await reader.put(golden_key, golden_content)
     assert not await old_versions_remain(reader, golden_key)
