@@ -123,9 +123,9 @@ async def _back_up(
         names_archive = begun.is_continuous
         if names_archive and (not url or await _may_be_archive(output, url, begun.root)):
             repairs = await _repair_continuous(output, client, begun) if repair else Repairs()
-            begun = await client.begin(url, force=force)
-            if not url or not await _is_older_copy(url, begun):
-                return _result_of(begun, repairs)
+            updated = await update_continuous(client, url, force=force)
+            if updated is not None:
+                return _result_of(updated, repairs)
         _create_folder(url)
         async with _opened(url) as store:
             # The cluster remembers the URL, so a mistake must show first.
@@ -142,6 +142,20 @@ async def _back_up(
             return await _copy(output, client, begun, store, corrupt, force=force)
     finally:
         await connections.close()
+
+
+async def update_continuous(
+    client: BackupClient, url: str, *, force: bool
+) -> pb.BeginBackupResponse | None:
+    """Run a round of the continuous backup. Return None if ``url`` turns out to lead to an older
+    copy of the archive. ``force`` is then meant for that store, so this is found out first."""
+    if url:
+        updated = await client.begin(url)
+        if await _is_older_copy(url, updated):
+            return None
+        if not force:
+            return updated
+    return await client.begin(url, force=force)
 
 
 async def _preview(
