@@ -61,16 +61,6 @@ async def walk_names(
             yield [name, *(ref.name for entry in entries for ref in entry.objects)]
 
 
-async def partition_garbage(
-    loader: BackupLoader, folder: PartitionFolder, manifests: Iterable[ObjectRef], sequence: int
-) -> list[str]:
-    """Return the keys of a partition's garbage. The live manifests must include the one in the
-    committed point with this sequence number."""
-    referenced = await referenced_names(loader, folder, manifests)
-    keys = await _collectable(loader.store, folder.path, sequence)
-    return [key for key in keys if _name(key) not in referenced]
-
-
 async def find_garbage(
     loader: BackupLoader,
     root: str,

@@ -18,7 +18,7 @@ from millstream_server.broker.archiving.led_manifest import LedManifest
 from millstream_server.broker.archiving.rules.outlines import batches_below
 from millstream_server.broker.maintenance.sealing.rules import free_bytes_min
 from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.storage.log.log_reader import check_job_failure
 from millstream_server.storage.model.config import LogConfig
@@ -39,7 +39,6 @@ from millstream_server.storage.segment.scan import CorruptSegmentError, read_bat
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 _DOWNLOAD_BYTES = 4 * 1024 * 1024
-_NOTHING = ErasedOffsets()
 
 
 class UnusableFilesError(StorageError):
@@ -69,7 +68,11 @@ class SegmentCopies:
         return await self.copy_part(segment, range(*offsets), stem, erased)
 
     async def copy_part(
-        self, segment: ArchivedSegment, offsets: range, stem: Stem, erased: ErasedOffsets = _NOTHING
+        self,
+        segment: ArchivedSegment,
+        offsets: range,
+        stem: Stem,
+        erased: ErasedOffsets = NO_OFFSETS,
     ) -> ArchivedSegment:
         """Write some offsets of an archived segment as a new one."""
         try:
@@ -112,7 +115,7 @@ class SegmentCopies:
         source: SealedSource,
         needed_bytes: int,
         blame: Callable[[Failed], None],
-        erased: ErasedOffsets = _NOTHING,
+        erased: ErasedOffsets = NO_OFFSETS,
     ) -> ArchivedSegment:
         config = self._config
         async with self._temporary(needed_bytes) as target:
