@@ -146,6 +146,7 @@ class _Loop:
             self._scan()
         locks_due_s = monotonic() + self._invocation.timeout_s
         while not signals:
+            self._report_locked()
             if follow and monotonic() >= self._scan_due_s:
                 self._scan()
             if not sender.is_full and tracker.read(time()):
@@ -174,6 +175,9 @@ class _Loop:
         self._scan_due_s = monotonic() + min(max(_SCAN_S, pause_s), _SCAN_S_MAX)
         if self._context.has_new_seeds:
             self._save()
+
+    def _report_locked(self) -> None:
+        """Call this only for the confirmed destination. An assumed one may be another cluster."""
         for path in sorted(self._tracker.locked):
             self._context.report.warn(
                 f"another `millstream ship` is sending {path} to {self._context.options.topic}; "

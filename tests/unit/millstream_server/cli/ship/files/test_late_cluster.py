@@ -1,7 +1,10 @@
 """Files are followed before the cluster has reported the ID of the topic."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from millstream_server.cli.ship.files.run import _Loop
 from tests.fakes.shipping_machine import TIMED, Machine
 
 REAL = "logs/01"
@@ -57,3 +60,27 @@ def test_a_deleted_file_is_a_gap_if_ship_stops_before_the_cluster_starts(machine
         machine.stop(is_cluster_up=False)
     assert machine.run(topic=REAL) == TIMED[1:2]
     assert machine.messages.count("millstream: gap:") == 1
+
+
+@pytest.mark.parametrize("holder", [REAL, "logs/02"])
+def test_a_lock_is_reported_only_if_it_is_for_the_same_cluster(machine, monkeypatch, holder):
+    machine.write(TIMED[:1])
+    machine.run(topic=holder)
+    machine.start(topic="logs/")
+    store = machine.store
+    acquire = store.acquire
+    monkeypatch.setattr(
+        store, "acquire", lambda path: None if store.destination == holder else acquire(path)
+    )
+    signals = []
+    sender = SimpleNamespace(
+        destination=REAL,
+        is_full=False,
+        is_empty=False,
+        stalled_s=0,
+        settle=lambda timeout_s: signals.append("SIGTERM"),
+    )
+    invocation = SimpleNamespace(timeout_s=1, output=None)
+    connection = SimpleNamespace(wait=lambda timeout_s: True)
+    _Loop(invocation, machine.context, machine.tracker, sender).run(connection, signals)
+    assert ("another `millstream ship`" in machine.messages) == (holder == REAL)
