@@ -12,6 +12,7 @@ from typing import NamedTuple
 from millstream_server.cli.ship.files.names import (
     has_stem_of,
     is_archive_folder,
+    is_in_rotated_folder,
     is_rotated,
     live_name,
     live_path_of,
@@ -130,6 +131,17 @@ class Listing:
             ][-_FOLDERS_MAX:]
             places += [os.path.join(each, name) for each in folders if name in self._list(each)]
         return [live_path_of(os.path.realpath(place)) for place in places]
+
+    def rotated_folder_places(self, live_path: str) -> list[str]:
+        """Return the paths that a live file would have after rotations of its whole folder, such
+        as ``log.1/app.log``. A path that the patterns match is a log of its own."""
+        folder, name = os.path.split(live_path)
+        places = [os.path.join(each, name) for each in self._subfolders_of(os.path.dirname(folder))]
+        return [
+            place
+            for place in places
+            if is_in_rotated_folder(place, live_path) and place not in self.matches
+        ]
 
     @cached_property
     def _matches_by_inode(self) -> dict[int, File]:

@@ -54,6 +54,12 @@ def is_rotated(path: str) -> bool:
     return live_path_of(path) != path
 
 
+def is_in_rotated_folder(path: str, live_path: str) -> bool:
+    """Return True for a path such as ``log.1/app.log``, given ``log/app.log``."""
+    folder = os.path.dirname(path)
+    return is_rotated(folder) and live_path_of(folder) == os.path.dirname(live_path)
+
+
 def has_stem_of(path: str, live_path: str) -> bool:
     """Return True for a name such as ``app-saved.txt`` or ``app.log.tmp``, given ``app.log``."""
     stem = os.path.splitext(os.path.basename(live_path))[0]

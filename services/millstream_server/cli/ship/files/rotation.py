@@ -16,6 +16,7 @@ from millstream_server.cli.ship.files.dating import has_times_before
 from millstream_server.cli.ship.files.discovery import UNWATCHED_S, File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
 from millstream_server.cli.ship.files.names import (
+    is_in_rotated_folder,
     is_rotated,
     live_name,
     live_path_of,
@@ -103,7 +104,12 @@ class RotatedLog:
     def is_settled(self) -> bool:
         """False if a rotation may have begun after the listing, which would then lack the rotated
         file, or if a file looks rewritten and may have to pass its position to a copy."""
-        return not (self.is_stale or any(source.doubted_s for source in self._readable()))
+        # A source that is doubted in the first scan of a run has not been selected yet.
+        is_doubted = any(
+            source.doubted_s and source.file_id and source not in self._unreadable
+            for source in self._sources
+        )
+        return not (self.is_stale or is_doubted)
 
     def locate(self, listing: Listing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
@@ -268,7 +274,8 @@ class RotatedLog:
     def _places(self, listing: Listing) -> list[str]:
         """Return the other live paths whose rotated files are this log's, such as ``old/app.log``.
 
-        These are the places to which a known content was rotated, and the usual subfolders.
+        These are the places to which a known content was rotated, the usual subfolders, and the
+        rotations of the whole folder.
         """
         paths = [source.position.path for source in self._sources]
         live = listing.file_at(self.live_path)
@@ -283,7 +290,10 @@ class RotatedLog:
                 self._layout = layout
                 self._archive_places = listing.archive_places(self.live_path)
         places = {*map(live_path_of, filter(is_rotated, paths)), *self._archive_places}
-        return sorted(place for place in places - {self.live_path} if not listing.file_at(place))
+        places = {place for place in places - {self.live_path} if not listing.file_at(place)}
+        if any(is_in_rotated_folder(path, self.live_path) for path in paths):
+            places.update(listing.rotated_folder_places(self.live_path))
+        return sorted(places)
 
     def _watch_live_file(self) -> None:
         state = self._state

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tests.fakes.shipping_machine import TIMED, Machine
+from tests.fakes.shipping_machine import BANNER, TIMED, Machine
 
 
 @pytest.fixture
@@ -157,6 +157,41 @@ def test_a_file_is_finished_in_a_folder_that_was_renamed_between_two_runs(machin
     machine.folder.rename(machine.folder.with_name("shop.old"))
     machine.write(TIMED[2:3])
     assert (machine.run(), machine.messages) == (TIMED[1:3], "")
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("pattern", ["*.log", "../*/*.log"])
+def test_every_rotation_of_the_whole_folder_is_sent_once(machine, pattern, is_stopped):
+    pattern = os.path.normpath(machine.folder / pattern)
+    machine.write(["before the first run"], "../shop.0/app.log")
+    machine.write(TIMED[:1])
+    machine.start(pattern)
+    machine.poll()
+    first = list(machine.stored)
+    if is_stopped:
+        machine.stop()
+    for number in (1, 2, 3):
+        machine.folder.rename(machine.folder.with_name(f"shop.{number}"))
+        machine.write([TIMED[number]])
+    if is_stopped:
+        machine.start(pattern)
+    machine.poll(60, 5, 5, 5)
+    machine.stop()
+    assert machine.run(pattern) == []
+    assert sorted(machine.stored) == sorted(first + TIMED[1:4])
+    assert machine.messages == ""
+
+
+def test_a_file_that_a_rotation_has_reset_to_its_banner_is_continued_in_its_copy(machine):
+    machine.write(BANNER)
+    machine.run()
+    machine.write(["first"])
+    machine.rotate("copytruncate")
+    machine.write(BANNER)
+    machine.start()
+    machine.poll(0, 1, 5, 5, 5)
+    assert machine.stored == [*BANNER, "first", *BANNER]
+    assert machine.messages == ""
 
 
 def test_a_skipped_copy_is_mentioned_by_one_run_only(machine):
