@@ -73,8 +73,8 @@ def test_a_token_for_logs_creates_writes_and_reads_every_log_topic_and_no_other(
     assert search(secured, token, "*") == (
         found,
         [
-            "Some topics are left out, because User:both does not have the permission READ on "
-            "them. None of them is a log topic."
+            "No log topic is hidden. Only some other topics are left out, because User:both does "
+            "not have the permission READ on them."
         ],
     )
 

@@ -125,6 +125,8 @@ class Scope:
             and self._any_pattern.fullmatch(pattern.encode())
             and self._accepts(pattern)
         ]
+        if not (selected_sets or self._log_patterns):
+            return []
         selected = _compile(*selected_sets, *self._log_patterns)
         hidden = [
             topic.name
@@ -138,7 +140,7 @@ class Scope:
         cause = f"because {reader} does not have the permission READ on them"
         if any(map(self._log_topics.includes, hidden)):
             return [f"Some log topics are left out, {cause}."]
-        return [f"Some topics are left out, {cause}. None of them is a log topic."]
+        return [f"No log topic is hidden. Only some other topics are left out, {cause}."]
 
     def _matches(self, pattern: Any, topic: TopicState) -> bool:
         return not topic.internal and self._matches_name(pattern, topic.name)
