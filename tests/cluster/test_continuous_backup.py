@@ -153,5 +153,22 @@ def test_a_backup_that_the_cluster_has_no_record_of_is_kept_until_an_operator_de
         assert "no record of" in backup.run("backup", code=ABORTED)
         assert backup.points() == [own, newer]
         shutil.rmtree(own.parents[1])
-        backup.run("backup")
+        backup.run("backup", "--force")
         assert backup.restored("logs", "again") == LINES
+
+
+def test_a_lost_point_keeps_a_deleted_topic_until_it_is_put_back(tmp_path):
+    with single(tmp_path, backup_interval_ms=0, archive_delete_delay_ms=1) as backup:
+        topic_id = backup.tiered("deleted")
+        backup.run("backup")
+        folder = backup.points()[-1].parents[1]
+        hidden = shutil.move(folder, tmp_path / "hidden")
+        assert "--force" in backup.run("backup", code=ABORTED)
+        objects = backup.objects(topic_id, "*.parquet")
+        backup.admin.delete_topics(["deleted"])
+        assert "only copy" in backup.run("backup", "status", code=1)
+        assert "--force" in backup.run("backup", code=ABORTED)
+        assert backup.objects(topic_id, "*.parquet") == objects
+        shutil.move(hidden, folder)
+        backup.run("backup")
+        assert backup.restored("deleted", "undeleted") == LINES

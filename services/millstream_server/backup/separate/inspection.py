@@ -41,7 +41,10 @@ async def find_discards(
     that ``force`` does not override."""
     root = destination.root
     published = await readable_points(store, root, await published_names(store, root))
-    has_orphans = bool(await orphaned_sequences(store, root))
+    if destination.is_continuous:
+        has_orphans = all(point.cut_ms < destination.cut_ms for point in published)
+    else:
+        has_orphans = bool(await orphaned_sequences(store, root))
     if not published:
         return Discards([], [], has_orphans)
     recorded_ms = destination.cut_ms

@@ -21,7 +21,8 @@ _DRAFTS_MAX = 3
 
 class Pins:
     """A manifest pins its objects while it is in the committed or the newest published point, is
-    a restore source, or can still be committed. The methods raise StoreError and ServiceError."""
+    a restore source, or can still be committed. While the committed point is lost, every object is
+    pinned. The methods raise StoreError and ServiceError."""
 
     def __init__(self, cluster: MetadataPlane, archive: ArchiveBinding) -> None:
         self._cluster = cluster
@@ -71,7 +72,10 @@ class Pins:
         pointers = [pointer for copied, pointer in self._copying if pointer and copied == folder]
         manifests = list(filter(self._is_draft, self._drafts.get(folder, ())))
         await self._cluster.read_barrier()
-        for point in await self._points():
+        points = await self._points()
+        if points is None:
+            return candidates
+        for point in points:
             for topic in (each for each in point.topics if each.topic_id == folder.topic_id.hex()):
                 manifests += (
                     p.manifest for p in topic.partitions if p.partition == folder.partition
@@ -90,7 +94,10 @@ class Pins:
     async def has_topic(self, topic_id: bytes) -> bool:
         """Return True if a point or a restore needs a deleted topic."""
         await self._cluster.read_barrier()
-        kept = {topic.topic_id for point in await self._points() for topic in point.topics}
+        points = await self._points()
+        if points is None:
+            return True
+        kept = {topic.topic_id for point in points for topic in point.topics}
         return topic_id.hex() in kept.union(folder.topic_id.hex() for folder, _ in self.sources())
 
     def sources(self) -> list[tuple[PartitionFolder, ObjectRef]]:
@@ -121,12 +128,16 @@ class Pins:
         self._loaded = {ref.name: point}
         return point
 
-    async def _points(self) -> list[Point]:
+    async def _points(self) -> list[Point] | None:
+        """Return the points that pin objects, or None if the committed point is lost."""
         store, image = self._archive.store, self._cluster.image
         if (commit := image.backups.commit) is None:
             return []
-        points = [point] if (point := await self.point(commit)) else []
-        if not points or self._published != commit.point.name:
+        committed = await self.point(commit)
+        if committed is None:
+            return None
+        points = [committed]
+        if self._published != commit.point.name:
             for name in (await published_names(store, root_of(image)))[-1:]:
                 if name == commit.point.name:
                     self._published = name

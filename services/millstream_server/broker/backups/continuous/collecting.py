@@ -18,7 +18,10 @@ from millstream_server.backup.garbage import (
     remove_unfinished,
 )
 from millstream_server.broker.archiving.context import ArchiverContext
-from millstream_server.broker.backups.continuous.published import ensure_published
+from millstream_server.broker.backups.continuous.published import (
+    ensure_published,
+    explain_lost_point,
+)
 from millstream_server.broker.backups.rules.commits import Published
 from millstream_server.broker.backups.rules.purging import is_purgeable
 
@@ -68,8 +71,8 @@ async def purge(context: ArchiverContext, topic_ids: Iterable[bytes]) -> None:
     """Delete all earlier points, and the unused objects of some topics, without a grace period. The
     committed point must include their erasures, and no round of this broker may be in progress."""
     published = await ensure_published(context)
-    if published.sequence and published.point is None:
-        raise ServiceError(Reason.UNAVAILABLE, "the backup is lost: run `millstream backup`")
+    if published.is_lost:
+        raise ServiceError(Reason.UNAVAILABLE, explain_lost_point(context, published))
     keys = [
         f"{folder}/{name}"
         for folder in (published_folder(published.root), points_folder(published.root))

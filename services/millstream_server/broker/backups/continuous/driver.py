@@ -18,7 +18,11 @@ from millstream_server.broker.backups.continuous.collecting import Collector, pu
 from millstream_server.broker.backups.continuous.failures import reason_of
 from millstream_server.broker.backups.continuous.leaders import Leaders
 from millstream_server.broker.backups.continuous.next_point import NextPoint
-from millstream_server.broker.backups.continuous.published import ensure_published
+from millstream_server.broker.backups.continuous.published import (
+    check_new_start,
+    ensure_published,
+    explain_lost_point,
+)
 from millstream_server.broker.backups.rules.commits import Published
 from millstream_server.broker.backups.rules.purging import erasures_to_purge
 from millstream_server.broker.backups.rules.schedule import RoundSchedule
@@ -59,6 +63,7 @@ class Driver:
         self._rounds, self._erasing, self._collecting = Retry(), Retry(), Retry()
         self._skipped = ""
         self._defect = ""
+        self._lost_point = ""
         self._progress.deleted_topics = ()
 
     async def run_now(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
@@ -169,7 +174,7 @@ class Driver:
 
     def _report(self) -> None:
         failure = self._rounds.reason or self._erasing.reason
-        self._progress.error = failure or self._skipped or self._defect
+        self._progress.error = failure or self._lost_point or self._skipped or self._defect
         self._progress.cleanup_error = self._collecting.reason
 
     async def _take_point(self) -> None:
@@ -178,7 +183,9 @@ class Driver:
         force = any(not request.done() for request in self._forcing)
         previous = await self._publish()
         if self._next is None or not self._next.follows(previous):
-            if previous.sequence and previous.point is None:
+            if previous.is_lost:
+                if not force:
+                    await check_new_start(self._context, previous)
                 _log.warning("the continuous backup is lost, so all records are copied again")
             self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
         problems = (await self._next.take(lost_keys, force=force)).problems
@@ -201,6 +208,7 @@ class Driver:
     async def _publish(self) -> Published:
         published = await ensure_published(self._context)
         self._published = published.image.backups.commit
+        self._lost_point = explain_lost_point(self._context, published) if published.is_lost else ""
         self._progress.deleted_topics = [
             RestorableTopic(
                 name=topic.name,

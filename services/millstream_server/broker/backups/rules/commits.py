@@ -31,6 +31,11 @@ class Published(NamedTuple):
         commit = self.image.backups.commit
         return commit.sequence if commit else 0
 
+    @property
+    def is_lost(self) -> bool:
+        """True if both copies of the committed point are missing or corrupt."""
+        return self.sequence > 0 and self.point is None
+
     def has_same_point(self, other: "Published") -> bool:
         """Return True if a round that began at one of the two may be committed at the other."""
         return (

@@ -1,8 +1,11 @@
 """No eviction, deletion or command removes the last good copy of a line."""
 
 import pytest
+from msgspec.structs import replace
 
+from millstream_metadata.backups import BackupState
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.manifests.format import decode, encode
 from millstream_server.broker.archiving.pins import Pins
 from millstream_server.broker.archiving.suspects import Offer
@@ -207,6 +210,19 @@ async def test_objects_stay_for_as_long_as_the_backup_pins_them(brokers, monkeyp
     pinned.clear()
     await brokers.elect(1)
     await brokers.until_collected()
+
+
+async def test_a_lost_backup_point_pins_every_object_and_topic(unwatched):
+    pins = Pins(unwatched.context.cluster, unwatched.context.archive)
+    folder = unwatched.folder
+    image = unwatched.metadata.image
+    names = {"000000000001-1-ab.parquet"}
+    assert not await pins.among(folder, names)
+    assert not await pins.has_topic(folder.topic_id)
+    commit = BackupCommit(sequence=1, point={"name": "000000000001-0-ab.backup.point.json"})
+    unwatched.metadata.change(replace(image, backups=BackupState(commit=commit)))
+    assert await pins.among(folder, names) == names
+    assert await pins.has_topic(folder.topic_id)
 
 
 def test_an_offer_of_format_1_is_read_and_written_unchanged():
