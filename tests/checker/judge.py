@@ -144,6 +144,7 @@ class _Judge:
 
     def _polls(self) -> Iterator[Anomaly]:
         last: dict[tuple[object, Key], tuple[int, int]] = {}
+        starts = {(one.process, one.number): one.positions for one in self._history.assignments}
         for poll in self._history.all_polls():
             for key, reads in poll.reads.items():
                 index = self._versions[key].index
@@ -157,6 +158,11 @@ class _Judge:
                     elif step < 1:
                         text = f"{poll.process} went from {before[1]} back to {reads[0][0]}"
                         yield Anomaly("nonmonotonic-poll", key, text)
+                elif reads:
+                    start = starts.get((poll.process, poll.assignment), {}).get(key)
+                    if start is not None and any(start <= at < reads[0][0] for at in index):
+                        text = f"{poll.process} asked for {start}, and began at {reads[0][0]}"
+                        yield Anomaly("poll-skip", key, text)
                 if reads:
                     last[poll.process, key] = (poll.assignment, reads[-1][0])
 

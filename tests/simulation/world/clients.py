@@ -206,6 +206,7 @@ class Reader:
 
     def start(self) -> None:
         """Begin to read."""
+        self.history.assign(self._name, (self._key,), positions={self._key: self.next_offset})
         self.process.spawn(self._main())
 
     @property

@@ -184,6 +184,13 @@ def test_a_new_assignment_may_begin_anywhere() -> None:
     assert names(history) == set()
 
 
+def test_a_consumer_skips_the_records_at_its_known_position() -> None:
+    history = good()
+    history.assign("other", [K], positions={K: 0})
+    read(history, (1, "b"), (2, "c"), process="other")
+    assert names(history) == {"poll-skip"}
+
+
 def test_a_consumer_skips_within_one_poll() -> None:
     history = good()
     read(history, (0, "a"), (2, "c"), process="other")

@@ -42,7 +42,12 @@ class ArchiveFaults:
         return self._disturb(fault, faults, "is slow")
 
     def archive_fails(self, fault: Fault) -> str:
-        """Some requests fail, and deletions fail in part."""
+        """Some requests fail, and deletions fail in part. With a stage, the downloads of all keys
+        that contain it fail instead."""
+        if fault.stage:
+            failing = self._archive.failing_downloads
+            failing[fault.stage] = self._world.loop.now + fault.lasts_s
+            return f"the downloads of {fault.stage} fail for {fault.lasts_s:.2f} s"
         faults = replace(_UNRELIABLE, fail=0.05 + fault.amount / 4)
         return self._disturb(fault, faults, "fails requests")
 
@@ -136,3 +141,4 @@ class ArchiveFaults:
         """Undo all faults."""
         self._archive.faults.clear()
         self._archive.before_put.clear()
+        self._archive.failing_downloads.clear()

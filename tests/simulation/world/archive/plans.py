@@ -11,6 +11,8 @@ from tests.simulation.world.sealing.plans import SEALING_SCENES, sealed, with_se
 _WRITER = WriterPlan(0, "all", idempotent=True, pause_s=0.1, bytes_max=300)
 _KAFKA_WRITER = replace(_WRITER, kafka=True)
 STORE_FAULTS = ("archive_fails", "archive_loses_responses", "archive_slow", "archive_down")
+# In this order, the last consumers begin to read during the outage.
+_STORE_FAULTS_IN_TURN = ("archive_fails", "archive_loses_responses", "archive_down", "archive_slow")
 UPLOADER_FAULTS = ("depose_uploader", "pause_uploader", "kill_uploader", "move_uploader")
 # The first evicts every archived segment at once. The others leave time for merges.
 _LOCAL_RETENTION_MS = (1, 1_500, 4_000)
@@ -46,7 +48,7 @@ def _unreliable_archive(random: Random) -> Plan:
     """The archive has each of its faults in turn, while consumers read it from the beginning."""
     faults = [
         Fault(3.0 + 3 * turn, kind, amount=random.uniform(0.2, 0.6), lasts_s=3.0)
-        for turn, kind in enumerate(STORE_FAULTS)
+        for turn, kind in enumerate(_STORE_FAULTS_IN_TURN)
     ]
     return tiered(scene_plan(faults, _WRITER, _KAFKA_WRITER, kafka=True), 1)
 
@@ -81,8 +83,11 @@ def _disk_replaced(random: Random) -> Plan:
 
 def _archived_transactions(random: Random) -> Plan:
     """Transactions span both tiers, and followers restart their logs in the middle of them."""
-    failing = Fault(6.0, "archive_fails", amount=0.3, lasts_s=5.0)
-    return tiered(SEALING_SCENES["sealed-transactions"](random), 1, failing)
+    plan = SEALING_SCENES["sealed-transactions"](random)
+    failing = Fault(6.0, "archive_fails", amount=0.3, lasts_s=2.0)
+    # The last consumers begin to read while only the lists of aborted transactions are unavailable.
+    failing_lists = Fault(0.6 * plan.lasts_s, "archive_fails", lasts_s=4.0, stage=".aborted")
+    return tiered(plan, 1, failing, failing_lists)
 
 
 def _archived_records_deleted(random: Random) -> Plan:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.archive.store.errors import MissingObjectError, StoreError
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.broker.replicas.config import ArchiveConfig
 from tests.fakes.memory_store import Faults, MemoryBucket, MemoryStore
 from tests.simulation.world.process import Process
@@ -38,6 +38,13 @@ class SimArchive:
         self.faults: dict[str, list[Faults]] = defaultdict(list)
         # Faults that each wait until a host is about to write a key that contains a text.
         self.before_put: list[tuple[str, Callable[[str], object]]] = []
+        # Until when the downloads of the keys that contain a text fail.
+        self.failing_downloads: dict[str, float] = {}
+
+    def fails_download(self, key: str) -> bool:
+        """Return True if a fault prevents the download of an object."""
+        now = self.world.loop.now
+        return any(text in key and now < until for text, until in self.failing_downloads.items())
 
     def connect(self, process: Process) -> MemoryStore:
         """Return the store of a broker's process."""
@@ -67,6 +74,8 @@ class _Store(MemoryStore):
         count, objects = self._archive.world.count, self.bucket.objects
         existed = key in objects
         try:
+            if operation == "get" and self._archive.fails_download(key):
+                raise StoreError(Cause.UNREACHABLE, "injected fault (download)")
             return await super()._apply(operation, key, effect)
         except MissingObjectError:
             raise
