@@ -35,9 +35,9 @@ def is_denial(error: BaseException | None) -> bool:
     return isinstance(error, PermissionDeniedError) and not error.retriable
 
 
-def pause_ms(base_ms: int, attempts: int) -> int:
-    """Return the pause after these failures. It doubles from ``base_ms`` to ``PAUSE_MS_MAX``."""
-    return max(base_ms, min(PAUSE_MS_MAX, base_ms << min(attempts, _DOUBLINGS_MAX)))
+def pause_ms(base_ms: int, attempts: int, max_ms: int = PAUSE_MS_MAX) -> int:
+    """Return the pause after these failures. It doubles from ``base_ms`` to ``max_ms``."""
+    return max(base_ms, min(max_ms, base_ms << min(attempts, _DOUBLINGS_MAX)))
 
 
 class Random(Protocol):
@@ -52,13 +52,13 @@ class Backoff:
 
     def __init__(self, base_ms: int, max_ms: int, random: Random) -> None:
         self._base_ms = base_ms
-        self._max_ms = max(base_ms, max_ms)
+        self._max_ms = max_ms
         self._random = random
         self.failures = 0
 
     def next_ms(self) -> int:
         """The delay before the next attempt."""
-        delay = min(self._max_ms, self._base_ms << min(self.failures, _DOUBLINGS_MAX))
+        delay = pause_ms(self._base_ms, self.failures, self._max_ms)
         self.failures += 1
         return int(delay * self._random.uniform(1 - _JITTER, 1 + _JITTER))
 

@@ -14,7 +14,7 @@ from millstream_server.alerts.delivery.outbox import DeliveryStatus, Outbox, Out
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.delivery.refreshes import Refreshes
 from millstream_server.alerts.delivery.sender import Sender
-from millstream_server.cluster.session.backoff import Backoff
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()

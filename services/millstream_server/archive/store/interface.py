@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.source import FilePart, Source, Stored
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import T
 
 TIMEOUT_MS = 20_000
@@ -17,8 +18,8 @@ TIMEOUT_MS = 20_000
 # by itself. A command has no later attempt.
 PATIENCE_MS = 10_000
 COMMAND_PATIENCE_MS = 600_000
-_PAUSE_S_MIN = 0.25
-_PAUSE_S_MAX = 8.0
+_FIRST_PAUSE_MS = 250
+_PAUSE_MS_MAX = 8_000
 _COLD_KEYS_MAX = 16
 # A transfer's deadline grows with its size, so that a connection of this speed meets it.
 SLOWEST_BYTES_PER_S = 128 * 1024
@@ -197,20 +198,20 @@ class ObjectStore(ABC):
         """Make a request, and retry it while the server is busy. Each attempt has a deadline."""
         loop = asyncio.get_running_loop()
         last_attempt_s = loop.time() + self._patience_s
-        pause_s = _PAUSE_S_MIN
+        backoff = Backoff(_FIRST_PAUSE_MS, _PAUSE_MS_MAX)
         while True:
             try:
                 async with self._request(operation, key, size, is_counted=is_counted):
                     result = await attempt()
             except StoreError as error:
                 self._note_storage_class(operation, key, error.cause)
+                pause_s = backoff.next_s()
                 if error.cause is not Cause.BUSY or loop.time() + pause_s > last_attempt_s:
                     raise
             else:
                 self._note_storage_class(operation, key, None)
                 return result
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
 
     def _note_storage_class(self, operation: str, key: str, cause: Cause | None) -> None:
         if operation != "get":

@@ -54,12 +54,14 @@ from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.backup.separate.tickets import Ticket
 from millstream_server.backup.verification import Problem, verify
 from millstream_server.erasure.offsets import Erasure
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
 # A run begins again whenever another one has published a point meanwhile.
 _ATTEMPTS = 8
-_FIRST_PAUSE_S = 0.05
+_FIRST_PAUSE_MS = 50
+_PAUSE_MS_MAX = 6_400
 
 
 class Outcome(NamedTuple):
@@ -113,7 +115,8 @@ class SeparateBackup:
         self._orphaned = await orphaned_sequences(self._store, self._root)
         if self._orphaned and not self._force:
             raise OrphanedObjectsError(explain_orphans(self._store.url, self._root))
-        for number in range(_ATTEMPTS):
+        backoff = Backoff(_FIRST_PAUSE_MS, _PAUSE_MS_MAX)
+        for _ in range(_ATTEMPTS):
             try:
                 outcome = await self._attempt(corrupt)
             except DivergedBackupError as error:
@@ -121,7 +124,7 @@ class SeparateBackup:
             if outcome is not None:
                 return outcome
             # Two runs that see each other's points both begin again, and must not meet again.
-            await asyncio.sleep(self._random.uniform(0, _FIRST_PAUSE_S * 2**number))
+            await asyncio.sleep(self._random.uniform(0, backoff.next_s()))
         raise ServiceError(Reason.UNAVAILABLE, "other runs keep replacing the backup at this URL")
 
     async def _with_all_differences(self, first: DivergedBackupError) -> DivergedBackupError:

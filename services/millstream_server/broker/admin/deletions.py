@@ -5,11 +5,12 @@ import asyncio
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.system.backoff import Backoff
 
 _LIMIT_MS = 20_000
 # The first and the longest interval between checks of the replicas.
-_POLL_S = 0.002
-_POLL_S_MAX = 0.1
+_POLL_MS = 2
+_POLL_MS_MAX = 100
 
 
 async def until_deleted(context: BrokerContext, replica: Replica, before: int, epoch: int) -> None:
@@ -20,7 +21,8 @@ async def until_deleted(context: BrokerContext, replica: Replica, before: int, e
     """
     state = replica.state
     state.check_epoch(epoch)
-    until_ms, pause_s = context.clock.monotonic_ms() + _LIMIT_MS, _POLL_S
+    until_ms = context.clock.monotonic_ms() + _LIMIT_MS
+    backoff = Backoff(_POLL_MS, _POLL_MS_MAX)
     while left := state.followers.still_have(state.in_sync.maximal - {state.node_id}, before):
         if context.clock.monotonic_ms() >= until_ms:
             raise ServiceError(
@@ -29,6 +31,5 @@ async def until_deleted(context: BrokerContext, replica: Replica, before: int, e
                 f"{left}; they will reappear if one of these nodes becomes the leader",
                 indeterminate=False,
             )
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(backoff.next_s())
         state.check_epoch(epoch)
-        pause_s = min(2 * pause_s, _POLL_S_MAX)

@@ -13,9 +13,9 @@ from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.archiving.commits import Commits
 from millstream_server.broker.archiving.pins import Pins
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError, Presences
-from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.archiving.suspects import Suspects
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
 
@@ -76,7 +76,7 @@ class ArchiverContext:
         if errors:
             raise errors[min(errors)]
 
-    def note_failure(self, retry: Retry, work: str, error: Exception, **fields: object) -> None:
+    def note_failure(self, retry: Backoff, work: str, error: Exception, **fields: object) -> None:
         """Count a failure, delay the retry, and log the first failure of a series."""
         if isinstance(error, DeletionsSuspendedError):
             return  # ``Presences`` reports the copy, and the work is not due while it runs.
@@ -87,4 +87,4 @@ class ArchiverContext:
             (_log.warning if is_expected else _log.exception)(
                 "archiving failed and will be retried", reason=reason, **fields
             )
-        retry.fail(reason, self.interval_ms, self.clock.monotonic_ms())
+        retry.fail(reason, self.clock.monotonic_ms())

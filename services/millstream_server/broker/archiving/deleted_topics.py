@@ -9,8 +9,8 @@ from millstream_server.archive.garbage import GracePeriods
 from millstream_server.archive.manifests.names import HEAD, PartitionFolder, root_of
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.rules.conflicts import foreign_heads
-from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.cluster.archive_calls import forget_deleted_topics
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 
@@ -25,7 +25,7 @@ class DeletedTopics:
         self._grace: GracePeriods[bytes] = GracePeriods(context.config.delete_delay_ms)
         self._hidden: set[bytes] = set()
         self._pinned: set[bytes] = set()
-        self._retries: dict[bytes, Retry] = {}
+        self._retries: dict[bytes, Backoff] = {}
 
     async def run(self) -> None:
         """Follow the tombstones until the task is cancelled."""
@@ -33,7 +33,9 @@ class DeletedTopics:
         while True:
             await asyncio.sleep(context.interval_ms / 1000)
             topics, now_ms = self._own_tombstones(), context.clock.monotonic_ms()
-            self._retries = {key: self._retries.get(key) or Retry() for key in topics}
+            self._retries = {
+                key: self._retries.get(key) or Backoff(context.interval_ms) for key in topics
+            }
             self._hidden.intersection_update(topics)
             self._pinned.intersection_update(topics)
             self._grace.observe(self._hidden, now_ms)
@@ -42,7 +44,11 @@ class DeletedTopics:
                 hides = topic_id not in self._hidden
                 is_allowed = context.presences.copies.allow_deletion(at_once=hides)
                 has_work = is_allowed and (hides or topic_id in due)
-                if has_work and context.archive.usable and now_ms >= self._retries[topic_id].at_ms:
+                if (
+                    has_work
+                    and context.archive.usable
+                    and now_ms >= self._retries[topic_id].retry_at_ms
+                ):
                     await self._try_to_remove(topic_id, topic)
             reasons = (retry.reason for retry in self._retries.values())
             context.broker.archiving.cleanup_error = next(filter(None, reasons), "")
@@ -59,7 +65,7 @@ class DeletedTopics:
         except Exception as error:  # noqa: BLE001 - one topic must not stop the others
             self._context.note_failure(retry, "removing a deleted topic", error, topic=topic.name)
         else:
-            retry.clear()
+            retry.reset()
 
     async def _is_released(self, topic_id: bytes) -> bool:
         """Return True if the backup needs a topic neither now, nor did a grace period ago."""

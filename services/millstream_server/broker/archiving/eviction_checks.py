@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 import structlog
-from msgspec import Struct, field
+from msgspec import Struct
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_protocol.errors import ServiceError
@@ -29,10 +29,10 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.offers import send_offer
 from millstream_server.broker.archiving.rebuilding import Rebuilding
-from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.archiving.suspects import Offer
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import archived_end
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
@@ -51,13 +51,13 @@ class _Progress(Struct):
 
     replica: Replica
     archive_id: str
+    retry: Backoff
     wanted_end: int = 0
     wanted_ms: int = 0
     # The archive had the local records below this offset at this time.
     checked_end: int = 0
     checked_ms: int = 0
     is_queued: bool = False
-    retry: Retry = field(default_factory=Retry)
     offer: Offer | None = None
 
     def valid_end(self, now_ms: int) -> int:
@@ -85,11 +85,12 @@ class EvictionChecks:
         archive_id = self._cluster.image.archive.archive_id
         progress = self._progress.get(key)
         if progress is None or progress.replica is not replica or progress.archive_id != archive_id:
-            progress = self._progress[key] = _Progress(replica, archive_id)
+            progress = _Progress(replica, archive_id, Backoff(self._context.interval_ms))
+            self._progress[key] = progress
         progress.wanted_end = wanted_end
         progress.wanted_ms = now_ms
         valid_end = progress.valid_end(now_ms)
-        may_begin = self._archive.usable and now_ms >= progress.retry.at_ms
+        may_begin = self._archive.usable and now_ms >= progress.retry.retry_at_ms
         if valid_end < wanted_end and may_begin and not progress.is_queued:
             progress.is_queued = True
             self._queue.put_nowait(progress)
@@ -135,7 +136,7 @@ class EvictionChecks:
                     partition=state.number,
                 )
             else:
-                progress.retry.clear()
+                progress.retry.reset()
             progress.is_queued = False
 
     async def _check(self, progress: _Progress) -> None:

@@ -20,13 +20,13 @@ from millstream_server.broker.archiving.restoring import Restoring
 from millstream_server.broker.archiving.resuming import resume
 from millstream_server.broker.archiving.retention import Retention
 from millstream_server.broker.archiving.rules.conflicts import ConflictError
-from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.archiving.salvaging import find_loss
 from millstream_server.broker.archiving.trimming import Trimming
 from millstream_server.broker.archiving.uploading import Uploading
 from millstream_server.broker.replicas.archive_status import ArchiveStatus
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.errors import LogGoneError, StorageError
 
 _log = structlog.get_logger()
@@ -38,7 +38,7 @@ class _Step(NamedTuple):
     name: str
     is_due: Callable[[int], bool]
     run: Callable[[], Awaitable[None]]
-    retry: Retry
+    retry: Backoff
 
 
 class PartitionArchiver:
@@ -62,15 +62,16 @@ class PartitionArchiver:
         self._erasing = Erasing(manifest)
         collecting, restoring = Collecting(manifest), Restoring(manifest)
         repairing = Repairing(manifest)
-        self._steps = (
-            _Step("publishing", self._is_publishing_due, self._publish, Retry()),
-            _Step("restoring", restoring.is_due, restoring.run, Retry()),
-            _Step("repairing", repairing.is_due, repairing.run, Retry()),
-            _Step("uploading", uploading.is_due, uploading.run, Retry()),
-            _Step("retention", retention.is_due, retention.run, Retry()),
-            _Step("trimming", trimming.is_due, trimming.run, Retry()),
-            _Step("deleting unused objects", collecting.is_due, collecting.run, Retry()),
+        steps = (
+            ("publishing", self._is_publishing_due, self._publish),
+            ("restoring", restoring.is_due, restoring.run),
+            ("repairing", repairing.is_due, repairing.run),
+            ("uploading", uploading.is_due, uploading.run),
+            ("retention", retention.is_due, retention.run),
+            ("trimming", trimming.is_due, trimming.run),
+            ("deleting unused objects", collecting.is_due, collecting.run),
         )
+        self._steps = tuple(_Step(*step, Backoff(self._context.interval_ms)) for step in steps)
 
     def _is_publishing_due(self, _now_ms: int) -> bool:
         """A copy of the cluster may have removed the published head, or published its own."""
@@ -122,9 +123,9 @@ class PartitionArchiver:
         if step is not self._steps[0] and not self.manifest.is_published:
             return False
         if not step.is_due(now_ms):
-            step.retry.clear()
+            step.retry.reset()
             return False
-        return now_ms >= step.retry.at_ms
+        return now_ms >= step.retry.retry_at_ms
 
     async def work(self) -> None:
         """Run the steps that are due, for as long as they change the manifest."""
@@ -152,7 +153,7 @@ class PartitionArchiver:
                 with suppress(StoreError, ServiceError):
                     self._loss = await find_loss(self.manifest)
         else:
-            step.retry.clear()
+            step.retry.reset()
 
     def _stop(self, reason: str) -> None:
         if not self._conflict:

@@ -24,11 +24,13 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.wiping.wiper import Wiper
 from millstream_server.cluster.backup_calls import report_erasure
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets, PartitionId, set_aside_id
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
 _POLL_S = 0.1
-_RETRY_S_MAX = 5.0
+_FIRST_RETRY_MS = 200
+_RETRY_MS_MAX = 5_000
 
 
 class Passes:
@@ -45,7 +47,7 @@ class Passes:
 
     async def run(self) -> None:
         """Work until no erasure is pending."""
-        delay_s = _POLL_S
+        backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while pending := self._context.image.backups.pending_erasures():
             image = self._context.image
             due = [each for each in pending if is_due(each, image, self._broker.node_id)]
@@ -55,8 +57,11 @@ class Passes:
                 await self._attempt(self._finish, erasure)
             numbers = self.problems.keys() & {erasure.number for erasure in due}
             self.problems = {number: self.problems[number] for number in numbers}
-            delay_s = min(2 * delay_s, _RETRY_S_MAX) if self.problems else _POLL_S
-            await asyncio.sleep(delay_s)
+            if self.problems:
+                await asyncio.sleep(backoff.next_s())
+            else:
+                backoff.reset()
+                await asyncio.sleep(_POLL_S)
         self._passes, self.problems = {}, {}
 
     async def _attempt(

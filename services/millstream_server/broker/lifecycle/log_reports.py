@@ -9,12 +9,13 @@ import structlog
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # The most logs that the controller accepts in one report.
 _LOGS_PER_REPORT = 1_000
-_RETRY_FIRST_S = 0.1
-_RETRY_MAX_S = 2.0
+_FIRST_RETRY_MS = 100
+_RETRY_MS_MAX = 2_000
 
 Key = tuple[bytes, int]
 Report = TypeVar("Report")
@@ -65,7 +66,7 @@ class LogReports:
 
     async def run(self) -> None:
         """Send reports until cancelled."""
-        delay_s = _RETRY_FIRST_S
+        backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -74,7 +75,7 @@ class LogReports:
                 while self._damaged or self._recovered:
                     node_epoch = self._context.cluster.node_epoch
                     await self._send_some()
-                delay_s = _RETRY_FIRST_S
+                backoff.reset()
             except ServiceError as error:
                 if error.reason == Reason.STALE_NODE_EPOCH:
                     if self._context.cluster.node_epoch != node_epoch:
@@ -89,8 +90,7 @@ class LogReports:
                     "reporting the state of logs to the controller failed, retrying",
                     reason=str(error),
                 )
-                await asyncio.sleep(delay_s)
-                delay_s = min(2 * delay_s, _RETRY_MAX_S)
+                await asyncio.sleep(backoff.next_s())
                 self._wake.set()
 
     async def _send_some(self) -> None:

@@ -33,6 +33,7 @@ from millstream_server.broker.replication.follower_rules import (
     end_epoch,
     truncation_target,
 )
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.batches.compacted_batches import is_joined
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.epochs import EpochStart
@@ -49,8 +50,8 @@ from millstream_server.storage.model.markers import is_marker
 _log = structlog.get_logger()
 # The backoff while the leader's image or this broker's image is behind. It grows with each retry,
 # so that a leader that is opening thousands of partitions does not spend its time rejecting rounds.
-_EPOCH_RETRY_S = 0.03
-_EPOCH_RETRY_S_MAX = 1.0
+_EPOCH_RETRY_MS = 30
+_EPOCH_RETRY_MS_MAX = 1_000
 # The backoff after a problem that lasts longer, such as a full disk or a leader without its log.
 _FAILURE_RETRY_S = 0.5
 _SEALING_POLL_S = 0.2
@@ -113,7 +114,7 @@ class FollowedPartition:
         self._generation = 0
         self._begin_due = False
         # The number of consecutive rounds that the leader rejected because an image was behind.
-        self._rejections = 0
+        self._rejections = Backoff(_EPOCH_RETRY_MS, _EPOCH_RETRY_MS_MAX)
         # The log start offset, written end offset and synced end offset of the last report.
         self._reported = _NOT_REPORTED
         # The log end offset after all accepted records are staged, the leader epoch of the last of
@@ -287,7 +288,7 @@ class FollowedPartition:
         elif push.leader_epoch != self.leader_epoch:
             # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
-            self._begin_later(_EPOCH_RETRY_S)
+            self._begin_later(_EPOCH_RETRY_MS / 1000)
         elif not size and push.HasField("divergence"):
             self._truncate(push.divergence)
         elif not size and push.HasField("evicted"):
@@ -298,7 +299,7 @@ class FollowedPartition:
                 partial(self._take_producers, self._log.end_offset, push.producers)
             )
         else:
-            self._rejections = 0
+            self._rejections.reset()
             self._leader_high_watermark = push.high_watermark
             self._leader_start = push.log_start_offset
             if size:
@@ -344,7 +345,7 @@ class FollowedPartition:
             )
             self._context.counters.refused_pushes += 1
             lane.give_back(size)
-            self._begin_later(_EPOCH_RETRY_S)
+            self._begin_later(_EPOCH_RETRY_MS / 1000)
             return
         if archived_end := push.archived_end_offset:
             self.replica.leader_archived_end = self.leader_epoch, archived_end
@@ -513,9 +514,7 @@ class FollowedPartition:
             _log.info("fetching from the leader failed, retrying", **self._log_fields(), reason=why)
             self._begin_later(_FAILURE_RETRY_S)
             return
-        delay_s = min(_EPOCH_RETRY_S * 2**self._rejections, _EPOCH_RETRY_S_MAX)
-        self._rejections = min(self._rejections + 1, 10)
-        self._begin_later(delay_s)
+        self._begin_later(self._rejections.next_s())
 
     def _log_fields(self) -> dict[str, Any]:
         """Return the topic and the partition as fields for a log line."""

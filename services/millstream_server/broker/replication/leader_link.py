@@ -18,13 +18,14 @@ from millstream_server.broker.replication.followed_partition import FollowedPart
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.outlet import Outlet
+from millstream_server.runtime.system.backoff import Backoff
 
 if TYPE_CHECKING:
     from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
 
 _log = structlog.get_logger()
-_RETRY_FIRST_S = 0.02
-_RETRY_MAX_S = 1.0
+_FIRST_RETRY_MS = 20
+_RETRY_MS_MAX = 1_000
 # The most positions per message, which keeps a message far below the size limit.
 _POSITIONS_MAX = 2_000
 # The reasons with which a node rejects a hello that is meant for another node.
@@ -147,7 +148,7 @@ class LeaderLink:
     # Streams
 
     async def _run(self) -> None:
-        delay_s = _RETRY_FIRST_S
+        backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while True:
             try:
                 await self._hold_session()
@@ -163,13 +164,12 @@ class LeaderLink:
                 _log.exception("replication from a leader failed", leader_id=self.leader_id)
                 reason = type(error).__name__
             if self._connected:
-                delay_s = _RETRY_FIRST_S
+                backoff.reset()
                 _log.info("connection to a leader closed", leader_id=self.leader_id, reason=reason)
             else:
                 _log.debug("leader is unreachable", leader_id=self.leader_id, reason=reason)
             self._disconnect()
-            await asyncio.sleep(delay_s * (0.5 + self._random.random()))
-            delay_s = min(delay_s * 2, _RETRY_MAX_S)
+            await asyncio.sleep(backoff.next_s() * (0.5 + self._random.random()))
 
     def _disconnect(self) -> None:
         self._connected = False

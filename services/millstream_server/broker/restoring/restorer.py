@@ -20,6 +20,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.restoring.history import History
 from millstream_server.broker.restoring.seeder import Seeder
 from millstream_server.cluster.backup_calls import report_restores
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError
@@ -29,7 +30,8 @@ _log = structlog.get_logger()
 _SEEDED_AT_ONCE = 4
 _COPIED_AT_ONCE = 2
 _CHECK_S = 0.25
-_RETRY_S_MAX = 16
+_FIRST_RETRY_MS = 500
+_RETRY_MS_MAX = 16_000
 # Each report is a metadata write, so mere progress is reported less often than an outcome.
 _PROGRESS_MS = 3_000
 _EXPECTED = (ServiceError, StorageError, StoreError, OSError)
@@ -82,18 +84,20 @@ class Restorer:
         return image.backups.source(*key) if is_own else None
 
     async def _restore(self, key: LogKey) -> None:
+        backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         delay_s = _CHECK_S
         while self._source(key) is not None:
             try:
                 while await self._step(key):
                     self._errors.pop(key, None)
+                    backoff.reset()
                     delay_s = _CHECK_S
                 self._errors.pop(key, None)
             except (LogChangedError, LogGoneError):
                 pass
             except Exception as error:  # noqa: BLE001 - reported, and must not stop the retries
                 self._failed(key, error)
-                delay_s = min(2 * delay_s, _RETRY_S_MAX)
+                delay_s = backoff.next_s()
             await asyncio.sleep(delay_s)
         del self._tasks[key]
         self._errors.pop(key, None)

@@ -22,11 +22,11 @@ from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
 from millstream_raft.membership.members import membership_from
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.session.backoff import Backoff
 from millstream_server.cluster.session.followed_image import FollowedImage, ImageGapError
 from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # This many pulses may be late or lost before the node counts as hung.

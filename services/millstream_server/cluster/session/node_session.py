@@ -23,7 +23,6 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.serving.public_messages import role_numbers
-from millstream_server.cluster.session.backoff import Backoff
 from millstream_server.cluster.session.controller_client import ControllerClient
 from millstream_server.cluster.session.followed_image import FollowedImage
 from millstream_server.cluster.session.image_lag import ImageLag
@@ -31,6 +30,7 @@ from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.cluster.session.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.errors import error_of, raise_status
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()

@@ -16,6 +16,7 @@ from millstream_server.coordinator.shards.state_machine import (
     UnknownRecordError,
 )
 from millstream_server.coordinator.shards.writer import WriteRejected
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 # Records replayed before the event loop may run other tasks.
@@ -51,7 +52,7 @@ class ShardReplay:
         Raises WriteRejected if a newer owner has written, LogUnavailable if the fence is missing,
         and CorruptBatchError or a similar error for unreadable data.
         """
-        delay_ms = self._config.log_retry_ms
+        backoff = Backoff(self._config.log_retry_ms, self._config.log_retry_ms_max)
         while True:
             try:
                 await self._read_to_end()
@@ -62,8 +63,7 @@ class ShardReplay:
                     shard=self._lease.shard,
                     reason=str(error),
                 )
-                await asyncio.sleep(delay_ms / 1000)
-                delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
+                await asyncio.sleep(backoff.next_s())
         if not self._fence_seen:
             raise LogUnavailable("the log ends before the fence batch")
 

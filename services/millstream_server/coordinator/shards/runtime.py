@@ -33,6 +33,7 @@ from millstream_server.coordinator.shards.state_machine import (
     ShardResult,
 )
 from millstream_server.coordinator.shards.writer import ShardWriter, WriteRejected
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -207,7 +208,7 @@ class ShardRuntime(Generic[Machine]):
     # Loading and failing
 
     async def _run(self) -> None:
-        delay_ms = self._config.log_retry_ms
+        backoff = Backoff(self._config.log_retry_ms, self._config.log_retry_ms_max)
         while True:
             started_ms = self._clock.monotonic_ms()
             try:
@@ -222,9 +223,8 @@ class ShardRuntime(Generic[Machine]):
                 _log.exception(self._kind.events.failed, shard=self.lease.shard)
             self._drop(ShardPhase.TAKING)
             if self._clock.monotonic_ms() - started_ms > _HEALTHY_MS:
-                delay_ms = self._config.log_retry_ms
-            await asyncio.sleep(delay_ms / 1000)
-            delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s())
 
     async def _load_and_serve(self) -> None:
         """Fence, load and serve the shard until a failure, and raise that failure."""

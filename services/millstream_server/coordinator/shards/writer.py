@@ -22,6 +22,7 @@ from millstream_server.coordinator.shards.log_interfaces import (
     WriteAnswer,
     WriteLink,
 )
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 
@@ -122,7 +123,7 @@ class ShardWriter:
 
     async def run(self) -> None:
         """Write until cancelled. Raises WriteRejected once the outcome of every batch is known."""
-        delay_ms = self._config.log_retry_ms
+        backoff = Backoff(self._config.log_retry_ms, self._config.log_retry_ms_max)
         while True:
             await self._work.wait()
             before = self._number - len(self._writes)
@@ -134,15 +135,14 @@ class ShardWriter:
                     link.abort()
             except LogUnavailable as error:
                 if self._number - len(self._writes) > before:
-                    delay_ms = self._config.log_retry_ms
+                    backoff.reset()
                 if self._writes:
                     _log.info(
                         self._kind.events.write_retried,
                         shard=self._shard,
                         reason=str(error),
                     )
-                    await asyncio.sleep(delay_ms / 1000)
-                    delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
+                    await asyncio.sleep(backoff.next_s())
 
     async def _drive(self, link: WriteLink) -> None:
         """Send and receive on one link until it breaks. Raises LogUnavailable or WriteRejected."""

@@ -15,11 +15,11 @@ from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_protocol.v1 import transaction_services_pb2_grpc as pb_grpc
 from millstream_server.cluster.coordinators import coordinator_of
 from millstream_server.cluster.node_calls import unless_fenced
-from millstream_server.cluster.session.backoff import Backoff
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.records import Partition, Transaction
 from millstream_server.runtime.network.channels import NodeChannels
 from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.system.backoff import Backoff
 
 _log = structlog.get_logger()
 

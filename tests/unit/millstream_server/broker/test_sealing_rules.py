@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.broker.maintenance.sealing.rules import Failures, RewriteQueue, Tail
+from millstream_server.broker.maintenance.sealing.rules import RewriteBackoffs, RewriteQueue, Tail
 from millstream_server.broker.replicas.seal_backlog import SealBacklog
 from millstream_server.storage.model.seal_plan import RewriteKind
 
@@ -45,7 +45,7 @@ def test_constant_sealing_does_not_starve_a_merge() -> None:
 
 
 def test_each_kind_of_rewrite_backs_off_up_to_a_limit() -> None:
-    failures = Failures()
+    failures = RewriteBackoffs()
     delays = [failures.add(RewriteKind.MERGE, "no space", 1, 0) for _ in range(8)]
     assert delays == [1, 2, 4, 8, 16, 32, 64, 64]
     assert [kind for kind in RewriteKind if failures.delays(kind, 63)] == [RewriteKind.MERGE]

@@ -1,7 +1,6 @@
-"""Measures how long records have waited, and delays retries. Times are monotonic."""
+"""Measures how long records have waited. Times are monotonic."""
 
 _MARKS_MAX = 64
-_DOUBLINGS_MAX = 6
 
 
 class Arrivals:
@@ -27,24 +26,3 @@ class Arrivals:
     def age_ms(self, now_ms: int) -> int:
         """Return how long the oldest record has waited, or 0 if there is none."""
         return now_ms - self._marks[0][1] if self._marks else 0
-
-
-class Retry:
-    """The consecutive failures of one kind of work."""
-
-    __slots__ = ("_failures", "at_ms", "reason")
-
-    def __init__(self) -> None:
-        self._failures = self.at_ms = 0
-        self.reason = ""
-
-    def fail(self, reason: str, first_delay_ms: int, now_ms: int) -> None:
-        """Record a failure, and double the delay up to a limit."""
-        self.at_ms = now_ms + (first_delay_ms << min(self._failures, _DOUBLINGS_MAX))
-        self._failures += 1
-        self.reason = reason
-
-    def clear(self) -> None:
-        """Forget the failures."""
-        self._failures = self.at_ms = 0
-        self.reason = ""

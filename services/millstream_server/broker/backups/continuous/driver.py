@@ -13,7 +13,6 @@ from millstream_server.backup.defects import defect_problem, first_defect
 from millstream_server.backup.rounds.round import Cuts
 from millstream_server.broker.archiving.context import ArchiverContext
 from millstream_server.broker.archiving.presences import DeletionsSuspendedError
-from millstream_server.broker.archiving.rules.timers import Retry
 from millstream_server.broker.backups.continuous.collecting import Collector, purge
 from millstream_server.broker.backups.continuous.failures import reason_of
 from millstream_server.broker.backups.continuous.leaders import Leaders
@@ -27,6 +26,7 @@ from millstream_server.broker.backups.rules.commits import Published
 from millstream_server.broker.backups.rules.purging import erasures_to_purge
 from millstream_server.broker.backups.rules.schedule import RoundSchedule
 from millstream_server.cluster.backup_calls import report_backup_erased
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.quantities import counted
 
 _log = structlog.get_logger()
@@ -60,7 +60,9 @@ class Driver:
     def _resign(self) -> None:
         self._next: NextPoint | None = None
         self._published: BackupCommit | None = None
-        self._rounds, self._erasing, self._collecting = Retry(), Retry(), Retry()
+        self._rounds = Backoff(_RETRY_MS)
+        self._erasing = Backoff(_RETRY_MS)
+        self._collecting = Backoff(_RETRY_MS)
         self._skipped = ""
         self._defect = ""
         self._lost_point = ""
@@ -119,12 +121,12 @@ class Driver:
         if not self._is_driving:
             self._resign()
             self._respond(count, ServiceError(Reason.UNAVAILABLE, "no broker can drive it yet"))
-        elif count or now_ms >= self._rounds.at_ms:
+        elif count or now_ms >= self._rounds.retry_at_ms:
             if count or self._is_round_due(now_ms):
                 self._respond(count, await self._attempt(self._rounds, self._take_point))
             elif self._published != self._schedule.commit:
                 await self._attempt(self._rounds, self._publish)
-        if self._is_driving and now_ms >= self._erasing.at_ms:
+        if self._is_driving and now_ms >= self._erasing.retry_at_ms:
             await self._attempt(self._erasing, self._finish_erasures)
         self._report()
 
@@ -151,24 +153,24 @@ class Driver:
         self._forcing = [request for request in self._forcing if not request.done()]
 
     async def _attempt(
-        self, retry: Retry, work: Callable[[], Awaitable[object]]
+        self, retry: Backoff, work: Callable[[], Awaitable[object]]
     ) -> ServiceError | None:
         """Return the failure, if any, after recording it."""
         failure = None
         try:
             await work()
         except DeletionsSuspendedError:  # ``Presences`` reports a copy of the cluster.
-            retry.fail("", _RETRY_MS, self._clock.monotonic_ms())
+            retry.fail("", self._clock.monotonic_ms())
         except Exception as error:  # noqa: BLE001 - no failure may stop the backups for good
             reason = reason_of(error)
             if not retry.reason:
                 _log.warning("the continuous backup cannot be updated", reason=reason)
             self._progress.failures += 1
-            retry.fail(reason, _RETRY_MS, self._clock.monotonic_ms())
+            retry.fail(reason, self._clock.monotonic_ms())
             kind = error.reason if isinstance(error, ServiceError) else Reason.UNAVAILABLE
             failure = ServiceError(kind, reason)
         else:
-            retry.clear()
+            retry.reset()
         self._report()
         return failure
 

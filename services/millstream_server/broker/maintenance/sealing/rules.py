@@ -1,9 +1,8 @@
 """Decides when to roll a log for sealing, which rewrite runs next, and how much disk space it may
 use, without I/O."""
 
-from typing import NamedTuple
-
 from millstream_server.broker.replicas.disk_shares import short_below_bytes
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
 
@@ -14,7 +13,6 @@ _QUIET_BYTES_PARTS = 32
 # One in this many rewrites is the one that has waited longest, so that merges cannot starve.
 _OLDEST_EVERY = 8
 # The delay before a retry doubles this many times, by default from a second to about a minute.
-_DOUBLINGS_MAX = 6
 _PERSISTENT_FAILURES = 3
 
 
@@ -92,30 +90,23 @@ def free_bytes_min(kind: RewriteKind, reserve_bytes: int) -> int:
     return reserve_bytes // 2 if kind is RewriteKind.SEAL else 2 * reserve_bytes
 
 
-class _Failure(NamedTuple):
-    times: int
-    retry_at_ms: int
-    reason: str
-
-
-class Failures:
+class RewriteBackoffs:
     """The consecutive failures of one log's rewrites. Each kind backs off by itself, so that a
     merge that keeps failing does not stop sealing or trimming. Times are monotonic."""
 
     __slots__ = ("_by_kind",)
 
     def __init__(self) -> None:
-        self._by_kind: dict[RewriteKind, _Failure] = {}
+        self._by_kind: dict[RewriteKind, Backoff] = {}
 
     def __bool__(self) -> bool:
         return bool(self._by_kind)
 
     def add(self, kind: RewriteKind, reason: str, first_delay_ms: int, now_ms: int) -> int:
         """Record a failure, and return the delay before the retry."""
-        times = self._by_kind[kind].times if kind in self._by_kind else 0
-        delay_ms = first_delay_ms << min(times, _DOUBLINGS_MAX)
-        self._by_kind[kind] = _Failure(times + 1, now_ms + delay_ms, reason)
-        return delay_ms
+        backoff = self._by_kind.setdefault(kind, Backoff(first_delay_ms))
+        backoff.fail(reason, now_ms)
+        return backoff.retry_at_ms - now_ms
 
     def delays(self, kind: RewriteKind, now_ms: int) -> bool:
         """Return True if it is too early to retry."""
@@ -134,7 +125,7 @@ class Failures:
     @property
     def persistent_reason(self) -> str:
         """Why the most urgent rewrite keeps failing, or an empty string."""
-        for _, failure in sorted(self._by_kind.items()):
-            if failure.times >= _PERSISTENT_FAILURES:
-                return failure.reason
+        for _, backoff in sorted(self._by_kind.items()):
+            if backoff.failures >= _PERSISTENT_FAILURES:
+                return backoff.reason
         return ""

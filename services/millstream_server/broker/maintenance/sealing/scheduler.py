@@ -17,7 +17,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.sealing.rewriting import Rewriting
 from millstream_server.broker.maintenance.sealing.rules import (
     QUIET_MS_PARTS,
-    Failures,
+    RewriteBackoffs,
     RewriteQueue,
     Tail,
     free_bytes_min,
@@ -66,7 +66,7 @@ class _Watched:
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
         self.tail = Tail()
-        self.failures = Failures()
+        self.failures = RewriteBackoffs()
         # After a lack of disk space, the free space from which the failures are outdated.
         self.retry_free_bytes: int | None = None
         # The last stable offset in the latest pass, and in the one before. Only records below the
@@ -159,7 +159,7 @@ class Sealing:
         """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
         replica, log = watched.replica, watched.replica.log
         if watched.retry_free_bytes and self._context.disk.free_bytes >= watched.retry_free_bytes:
-            watched.failures, watched.retry_free_bytes = Failures(), None
+            watched.failures, watched.retry_free_bytes = RewriteBackoffs(), None
         # The writer thread may advance these during the inspection.
         offsets = log.start_offset, log.written_end_offset
         watched.settled_offset = watched.seen_offset

@@ -18,6 +18,7 @@ from millstream_server.logs.ingestion.writer import LineStore, Source
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import WRITING, Account
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.security.serving.guard import Guard
 
@@ -30,7 +31,8 @@ Take = Callable[[], Message | None]
 _BATCH_BYTES = 256 * 1024
 # Covers the key, the header and the timestamp.
 _RECORD_OVERHEAD_BYTES = 160
-_RETRY_S_MIN, _RETRY_S_MAX = 0.05, 1.0
+_FIRST_RETRY_MS = 50
+_RETRY_MS_MAX = 1_000
 
 
 class Intake:
@@ -113,7 +115,7 @@ class Intake:
                 account.forget(resumed.set)
 
     async def _write_with_retries(self, caller: Caller, batch: list[Converted], size: int) -> None:
-        pause_s = _RETRY_S_MIN
+        backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while True:
             try:
                 await self._write(caller, batch, size)
@@ -122,10 +124,9 @@ class Intake:
                 if without_tracebacks(error).reason is not Reason.UNAVAILABLE:
                     self.reports.note_drop("rejected", caller.host, len(batch), error.message)
                     return
-                if pause_s == _RETRY_S_MAX:
+                if backoff.is_at_limit:
                     self.reports.note_delay(error.message)
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _RETRY_S_MAX)
+            await asyncio.sleep(backoff.next_s())
 
     async def _write(self, caller: Caller, batch: list[Converted], size: int) -> None:
         host = caller.host.encode()

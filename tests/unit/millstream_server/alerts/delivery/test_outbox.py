@@ -12,7 +12,7 @@ from millstream_server.alerts.delivery.outbox import (
     PENDING_MAX,
     Outbox,
 )
-from millstream_server.cluster.session.backoff import Backoff
+from millstream_server.runtime.system.backoff import Backoff
 from tests.fakes.notifications import TIME_MS, notification
 
 FIRING, RESOLVED, OTHER = notification(), notification(status="resolved"), notification("other")

@@ -22,7 +22,7 @@ def s3():
 
 @pytest.fixture
 async def store(s3, monkeypatch):
-    monkeypatch.setattr(interface, "_PAUSE_S_MIN", 0.001)
+    monkeypatch.setattr(interface, "_FIRST_PAUSE_MS", 1)
     store = s3.bucket.open(patience_ms=interface.COMMAND_PATIENCE_MS)
     yield store
     await store.close()
