@@ -10,7 +10,7 @@ import pytest
 
 from millstream import Admin, AlertRule, NewTopic, Producer, search
 from millstream.testing import Cluster
-from millstream_server.broker.erasing import confirming, follow_ups, matches
+from millstream_server.erasure.broker import confirming, follow_ups, matches
 from millstream_server.storage.log.segments import DELETED_SUFFIX
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, leak, write
 from tests.cluster.loki_pushes import as_json, push

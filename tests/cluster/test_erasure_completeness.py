@@ -6,7 +6,7 @@ import pytest
 
 from millstream import Admin, AlertRule, NewTopic, Producer
 from millstream.testing import Cluster
-from millstream_server.broker.erasing import follow_ups
+from millstream_server.erasure.broker import follow_ups
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, write
 from tests.cluster.uploads import post
 from tests.fakes.s3_versions import delete_noncurrent_versions, enable_versioning

@@ -7,7 +7,7 @@ import pytest
 
 from millstream import Admin, NewTopic
 from millstream.testing import Cluster
-from millstream_server.logs.queries.logql.syntax.parser import parse
+from millstream_server.search.logql.syntax.parser import parse
 from tests.cluster.loki_queries import get
 from tests.logql import reference
 from tests.logql.lines import MS, SECOND, START_NS, TIMES_NS, produce_lines, push_lines

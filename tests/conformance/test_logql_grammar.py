@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 from random import Random
 
-from millstream_server.logs.queries.logql.syntax.parser import parse
+from millstream_server.search.logql.syntax.parser import parse
 from tests.logql.queries import QueryGenerator
 from tests.programs import node_with
 from tests.waiting import LIMIT_S

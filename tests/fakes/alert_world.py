@@ -12,7 +12,7 @@ from millstream_server.alerts.storage.history_lines import history_line
 from millstream_server.alerts.storage.ledger import Ledger
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.standing.windows.model import Group, LineRef, Window
+from millstream_server.search.standing.windows.model import Group, LineRef, Window
 
 START_MS = 1_800_000_000_000
 STEP_MS = 5000

@@ -1,7 +1,7 @@
 """Pending appends without records."""
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.state.appends import Append
 
 
 def waiting_append(last_offset: int, epoch: int, *, acks_all: bool, deadline_ms: int) -> Append:

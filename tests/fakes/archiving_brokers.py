@@ -16,7 +16,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import MetadataEntry
 from millstream_server.archive.manifests.names import HEAD, PartitionFolder
 from millstream_server.broker.replicas.archive_status import ArchiveStatus
-from millstream_server.broker.replicas.config import ArchiveConfig
+from millstream_server.broker.resources.config import ArchiveConfig
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeClusterView, FakeMetadata

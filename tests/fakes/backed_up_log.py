@@ -11,15 +11,15 @@ from millstream_server.backup.copying.plan import CopyPlan, Limits
 from millstream_server.backup.format.manifest import Chunk, Gap
 from millstream_server.backup.format.point import Point, TopicBackup
 from millstream_server.backup.loader import BackupLoader
+from millstream_server.backup.separate.segment_erasure import local_rewriter
 from millstream_server.backup.source import LogState, TrimmedError
 from millstream_server.erasure.offsets import ErasedOffsets, Erasure
-from millstream_server.sealing.stored_segments import local_rewriter
+from millstream_server.sealing.format.jobs import FillJob
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.checkpoints.producer_snapshot import encode_snapshot
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.snapshot import Snapshot
-from millstream_server.storage.sealed.jobs import FillJob
 from millstream_server.storage.segment.open_files import OpenFiles
 from tests.fakes.manifests import FOLDER, ManifestWriter
 from tests.fakes.memory_store import MemoryBucket, MemoryStore

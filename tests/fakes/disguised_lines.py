@@ -5,8 +5,8 @@ import re
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
-from millstream_server.logs.queries.language.numbers import number_in
-from millstream_server.logs.queries.language.values import quoted_name, quoted_value
+from millstream_server.search.language.numbers import number_in
+from millstream_server.search.language.values import quoted_name, quoted_value
 
 _COLOURS = ("\x1b[0m", "\x1b[1;31m\x1b[K", "\x1b(B\x1b[m", "#033[32m")
 _LETTERS = {"s": "\u017fß\u1e9e\ufb06", "k": "\u212a", "i": "\u0130\u0131\ufb01", "o": "Öς🔥"}

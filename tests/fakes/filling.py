@@ -16,6 +16,6 @@ def filled(log: Log, read: Callable[..., T], *arguments: object, **keywords: obj
         try:
             return read(*arguments, **keywords)
         except UnfilledError as error:
-            from millstream_server.sealing.run import run_job  # Most tests need no pyarrow.
+            from millstream_server.sealing.worker.run import run_job  # Most tests need no pyarrow.
 
             accept_fill(log, error.fill, run_job(error.fill.job, log.directory.files))

@@ -2,7 +2,7 @@
 
 import json
 
-from millstream_server.logs.columns.extraction import Lines
+from millstream_server.sealing.columns.extraction import Lines
 from tests.fakes.disguised_lines import MUTATIONS
 from tests.log_formats import SAMPLES, WRAPPERS
 

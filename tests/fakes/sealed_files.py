@@ -4,15 +4,15 @@ from itertools import count, pairwise, repeat
 
 from millstream.record import build_batch, encode_records, iterate_frames, parse_header
 from millstream.record.batch import ATTRIBUTE_KAFKA, ATTRIBUTE_TRANSACTIONAL
+from millstream_server.sealing.format import jobs
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.sealing.run import run_job
+from millstream_server.sealing.worker.run import run_job
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.compacted_batches import stored_batch
 from millstream_server.storage.batches.payloads import columns_of, compressed, uncompressed
 from millstream_server.storage.batches.timestamp_types import RETYPED, has_append_time
 from millstream_server.storage.model.markers import Marker, marker_batch
 from millstream_server.storage.model.snapshot import Snapshot
-from millstream_server.storage.sealed import jobs
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.stored_batches import framed
 

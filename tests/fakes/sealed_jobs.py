@@ -1,8 +1,8 @@
 """Runs the jobs of sealed files in the test's own process, so that they can use a fake disk."""
 
-from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor, Files
-from millstream_server.storage.sealed.jobs import Job, Result, decode_job, decode_result, encode
+from millstream_server.sealing.format.jobs import Job, Result, decode_job, decode_result, encode
 
 
 class InProcessJobs:
@@ -19,7 +19,7 @@ class InProcessJobs:
     def execute(self, job: Job) -> Result:
         """Run a job as a worker process does."""
         # Most tests run no job, and need not import pyarrow.
-        from millstream_server.sealing import run
+        from millstream_server.sealing.worker import run
 
         return decode_result(encode(run.run_job(decode_job(encode(job)), self._files)))
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from millstream_server.sealing.run import run_job
+from millstream_server.sealing.worker.run import run_job
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_sealer import SealPlan
 from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy

@@ -1,8 +1,8 @@
 """Builds search indexes in memory."""
 
-from millstream_server.logs.index.bitmaps import build_bitmap
-from millstream_server.logs.index.reader import SearchIndex
-from millstream_server.logs.index.writer import encode_index
+from millstream_server.sealing.index.bitmaps import build_bitmap
+from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.index.writer import encode_index
 
 IDENTITY = b"the Parquet file"
 

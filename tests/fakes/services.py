@@ -12,14 +12,13 @@ from msgspec.structs import replace
 from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE
 from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE
-from millstream_server.broker.backups.continuous.servicer import CONTINUOUS_BACKUP_SERVICE
-from millstream_server.broker.backups.cuts.servicer import BACKUP_SERVICE, CAPTURE_SERVICE
+from millstream_server.backup.broker.continuous.servicer import CONTINUOUS_BACKUP_SERVICE
+from millstream_server.backup.broker.cuts.servicer import BACKUP_SERVICE, CAPTURE_SERVICE
+from millstream_server.backup.broker.restoring.servicer import RESTORE_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
-from millstream_server.broker.erasing.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
-from millstream_server.broker.restoring.servicer import RESTORE_SERVICE
 from millstream_server.broker.servicer import (
     BROKER_SERVICE,
     PARTITION_SEARCH_SERVICE,
@@ -31,10 +30,11 @@ from millstream_server.cluster.serving.metadata_servicer import METADATA_SERVICE
 from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
 from millstream_server.coordinator.serving.transaction_commits import PENDING_OFFSETS_SERVICE
 from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
+from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
 from millstream_server.logs.ingestion.text.receiver import LINE_SERVICE
-from millstream_server.logs.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
+from millstream_server.search.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.security.serving.servicer import SECURITY_SERVICE
 
 PUBLIC_SERVICES = (

@@ -12,17 +12,17 @@ from millstream_metadata.image import TopicState
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.context import SearchContext
-from millstream_server.logs.queries.scanning.batch_source import BatchSource
-from millstream_server.logs.queries.scanning.scan import scan
-from millstream_server.logs.queries.scanning.shared.shared_scan import shared_scan
-from millstream_server.logs.queries.service import Searches
-from millstream_server.logs.queries.standing.service import StandingQueries
-from millstream_server.logs.queries.standing.windows.model import StandingQuery
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.production import SystemClock
 from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.context import SearchContext
+from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.shared.shared_scan import shared_scan
+from millstream_server.search.service import Searches
+from millstream_server.search.standing.service import StandingQueries
+from millstream_server.search.standing.windows.model import StandingQuery
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.stored_batches import framed, stored_batch
 from tests.waiting import LIMIT_S, until

@@ -20,7 +20,7 @@ _PR_SET_PDEATHSIG = 1
 _REQUEST_BYTES_MAX = 1 << 20
 _MODULES = (
     "cli.main",
-    "cli.commands.node",
+    "cli.commands.nodes.node",
     "node.run",
     "node.config_sources",
     "node.recovery_report",

@@ -8,7 +8,7 @@ import statistics
 from collections import defaultdict
 from typing import NamedTuple
 
-from millstream_server.logs.queries.logql.syntax import tree
+from millstream_server.search.logql.syntax import tree
 
 ERROR = "__error__"
 _COMPARISONS = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.broker.replicas import partition
+from millstream_server.broker.state import partition
 from millstream_server.storage.log.log_writer import LogWriter
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.power_plan import CUTS, draw_power_plan

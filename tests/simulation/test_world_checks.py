@@ -11,7 +11,7 @@ from msgspec import structs
 from millstream.record.batch import frame
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.storage.model.producers import ProducerState, ProducerTable, TransactionStart
 from millstream_server.storage.model.unstable import UnstableTransactions
 from tests.checker.history import History

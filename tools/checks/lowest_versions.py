@@ -30,10 +30,10 @@ _TESTS = (
     f"{_SERVER}/cli/test_control_characters.py",  # rich, pyyaml
     f"{_SERVER}/cli/test_tls_init.py",  # cryptography
     f"{_SERVER}/cli/logs/test_search_commands.py",  # all layers of a node and the SDK
-    f"{_SERVER}/logs/queries/test_query.py",  # google-re2, stringzilla
+    f"{_SERVER}/search/test_query.py",  # google-re2, stringzilla
     f"{_SERVER}/logs/ingestion/test_otlp_layout.py",  # opentelemetry-proto
     f"{_SERVER}/sealing/test_rewrite.py",  # pyarrow, numpy
-    f"{_SERVER}/logs/queries/test_sealed_results.py",
+    f"{_SERVER}/search/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/test_config.py",  # pydantic
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj

@@ -21,19 +21,18 @@ from millstream_server.alerts.serving.saved_searches import (
 )
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
 from millstream_server.alerts.serving.store import CatalogStore
-from millstream_server.broker.admin.offsets import Offsets
-from millstream_server.broker.admin.resuming import Resuming
-from millstream_server.broker.backups.continuous.servicer import (
+from millstream_server.backup.broker.continuous.servicer import (
     CONTINUOUS_BACKUP_SERVICE,
     ContinuousBackupServicer,
 )
-from millstream_server.broker.backups.cuts.servicer import BackupServicer
+from millstream_server.backup.broker.cuts.servicer import BackupServicer
+from millstream_server.backup.broker.restoring.servicer import RESTORE_SERVICE, RestoreServicer
+from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
 from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE, DiskServicer
-from millstream_server.broker.erasing.servicer import Erasing
-from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
@@ -47,7 +46,6 @@ from millstream_server.broker.lifecycle.restarting import (
 from millstream_server.broker.maintenance.compacting import Compacting
 from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
-from millstream_server.broker.maintenance.sealing.scheduler import Sealing
 from millstream_server.broker.maintenance.upkeep import Upkeep
 from millstream_server.broker.monitoring.archive_metrics import ArchiveMetrics
 from millstream_server.broker.monitoring.backup_metrics import BackupMetrics
@@ -56,30 +54,27 @@ from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, Mon
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.publishing import Publishing
-from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.counters import BrokerCounters
-from millstream_server.broker.replicas.disk import Disk
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
-from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.sealed_jobs import SealedJobs, fill_workers, rewrite_worker
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
-from millstream_server.broker.restoring.servicer import RESTORE_SERVICE, RestoreServicer
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.resources.counters import BrokerCounters
+from millstream_server.broker.resources.disk import Disk
+from millstream_server.broker.resources.jobs import run_job
+from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.erasure.broker.servicer import Erasing
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
-from millstream_server.logs.queries.context import SearchContext
-from millstream_server.logs.queries.service import Searches
-from millstream_server.logs.queries.workers import Workers
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
@@ -87,6 +82,11 @@ from millstream_server.runtime.system.interfaces import Clock, Executor, Files, 
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.sealing.broker.scheduler import Sealing
+from millstream_server.search.broker.partition_search import PartitionSearch
+from millstream_server.search.context import SearchContext
+from millstream_server.search.service import Searches
+from millstream_server.search.workers import Workers
 from millstream_server.security.authorization.authorizer import Authorizer
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig
@@ -96,7 +96,7 @@ from millstream_server.storage.writer import DirectoryWriter
 if TYPE_CHECKING:
     from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.store.interface import ObjectStore
-    from millstream_server.broker.wiping.wiper import Wiper
+    from millstream_server.erasure.broker.replica_wiper import Wiper
 
 _log = structlog.get_logger()
 # File descriptors reserved for other files: two for each sync thread, and some spares.
@@ -376,7 +376,7 @@ class BrokerApp:
         self._archive_loops["broker-reads-archive"] = self._attach_reads()
 
     def _attach_reads(self) -> Callable[[], Coroutine[None, None, None]]:
-        from millstream_server.broker.replicas.archived.reads import ArchivedReads
+        from millstream_server.archive.broker.reading.reads import ArchivedReads
 
         thread = self._thread("archive-cache")
         reads = ArchivedReads(self.replicas, self._archive, self._files, thread)
@@ -390,11 +390,11 @@ class BrokerApp:
             self._tasks.append(asyncio.create_task(run(), name="broker-reads-backup"))
 
     def _attach_archiver(self, archive: "ArchiveBinding") -> None:
-        from millstream_server.broker.archiving.archiver import Archiver
-        from millstream_server.broker.archiving.context import ArchiverContext
-        from millstream_server.broker.archiving.deleted_topics import DeletedTopics
-        from millstream_server.broker.archiving.eviction_checks import EvictionChecks
-        from millstream_server.broker.archiving.watching import Watching
+        from millstream_server.archive.broker.archiving.archiver import Archiver
+        from millstream_server.archive.broker.archiving.context import ArchiverContext
+        from millstream_server.archive.broker.archiving.deleted_topics import DeletedTopics
+        from millstream_server.archive.broker.archiving.eviction_checks import EvictionChecks
+        from millstream_server.archive.broker.archiving.watching import Watching
 
         thread = self._thread("log-archiving", is_bulk=True)
         context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
@@ -426,7 +426,7 @@ class BrokerApp:
 
     def _attach_erasing(self, routing: Routing, thread: Executor) -> None:
         def create_wiper() -> "Wiper":
-            from millstream_server.broker.wiping.wiper import Wiper
+            from millstream_server.erasure.broker.replica_wiper import Wiper
 
             pools = self._search_workers, self._conversion_workers
             return Wiper(self.replicas, self._sealing.rewriting, thread, pools)

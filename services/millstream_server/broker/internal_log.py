@@ -9,10 +9,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.fetch.local_reading import LocalReading
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import parse_batches
-from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.isolation import grpc_isolation
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append
+from millstream_server.broker.state.isolation import grpc_isolation
 
 _TIMEOUT_MS = 10_000
 

@@ -23,15 +23,11 @@ from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.fetch.fetch_stream import FetchStream
-from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.logs.loki.service import LOKI_QUERY_SERVICE
-from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
-from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -46,6 +42,10 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service, Stream
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.search.broker.partition_search import PartitionSearch
+from millstream_server.search.loki.service import LOKI_QUERY_SERVICE
+from millstream_server.search.scope import ENTRIES_MAX, names_topic
+from millstream_server.search.service import Searches
 
 _Response = TypeVar("_Response")
 
@@ -127,7 +127,7 @@ class BrokerServicer:
         self, request: ListFieldsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListFieldsResponse]:
         """Yield the fields of the records that match a query."""
-        from millstream_server.logs.queries.fields.call import list_fields
+        from millstream_server.search.fields.call import list_fields
 
         return self._search_stream(list_fields(self._searches, request, caller))
 
@@ -135,7 +135,7 @@ class BrokerServicer:
         self, request: ListPatternsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListPatternsResponse]:
         """Yield the patterns of the records that match a query."""
-        from millstream_server.logs.queries.patterns.call import list_patterns
+        from millstream_server.search.patterns.call import list_patterns
 
         return self._search_stream(list_patterns(self._searches, request, caller))
 
@@ -143,7 +143,7 @@ class BrokerServicer:
         self, request: QueryLokiRequest, caller: Caller
     ) -> AsyncIterator[QueryLokiResponse]:
         """Yield the response to a request of Loki's query API."""
-        from millstream_server.logs.loki.call import query_loki
+        from millstream_server.search.loki.call import query_loki
 
         return self._search_stream(query_loki(self._searches, request, caller))
 

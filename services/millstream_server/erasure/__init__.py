@@ -1,1 +1,1 @@
-"""The records that erasures remove, and their stored form."""
+"""Erasures, which remove the records that match a query from every copy."""

@@ -1,1 +1,1 @@
-"""Log lines: how they are interpreted, ingested and queried."""
+"""Log lines: how they are interpreted and ingested."""

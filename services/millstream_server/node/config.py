@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
 from millstream_server.node.listener_checks import check_listeners
 from millstream_server.node.listener_syntax import parse_entries, split_override_key

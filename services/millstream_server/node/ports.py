@@ -13,8 +13,6 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.image import NamedListener
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.logs.ingestion.text.receiver import TextReceiver
-from millstream_server.logs.loki import routes as loki_routes
-from millstream_server.logs.loki import service as loki_service
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -34,6 +32,8 @@ from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console
 from millstream_server.runtime.web.foreign_pages import reject_foreign_page
 from millstream_server.runtime.web.front import WebFront
+from millstream_server.search.loki import routes as loki_routes
+from millstream_server.search.loki import service as loki_service
 
 if TYPE_CHECKING:
     from millstream_server.kafka.port.exchange import DirectRoute

@@ -9,7 +9,7 @@ from millstream_metadata.default_retention import (
 )
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.alerts.evaluator.config import AlertConfig
-from millstream_server.broker.replicas.config import ArchiveConfig, BrokerConfig
+from millstream_server.broker.resources.config import ArchiveConfig, BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig

@@ -1,4 +1,1 @@
-"""Writes and reads sealed segments. This package imports pyarrow, so brokers run it in workers.
-
-``storage.sealed`` defines the jobs, and ``run`` runs them.
-"""
+"""Sealed segments, which store records in compressed columns with a search index."""

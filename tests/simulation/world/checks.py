@@ -10,7 +10,7 @@ from typing import Any
 
 from millstream.record import CorruptBatchError
 from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.storage.model.producers import AppendedBatch, ProducerTable
 from tests.checker.history import History
 from tests.simulation.world.archive.tiers import Tiers

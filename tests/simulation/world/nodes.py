@@ -17,7 +17,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer

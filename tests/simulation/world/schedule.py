@@ -9,7 +9,7 @@ from functools import partial
 from itertools import product
 from typing import Any, cast
 
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from tests.checker.backups import Backup
 from tests.checker.history import History, Outcome, Send

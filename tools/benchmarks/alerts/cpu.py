@@ -137,7 +137,7 @@ def _cpu_s(node: EmbeddedNode) -> float:
     total_s = cpu_seconds(node.pid)
     for pid in children(node.pid):
         with suppress(OSError):  # The sealing worker has exited.
-            if "logs.queries.worker" in Path(f"/proc/{pid}/cmdline").read_text():
+            if "millstream_server.search.worker" in Path(f"/proc/{pid}/cmdline").read_text():
                 total_s += cpu_seconds(pid)
     return total_s
 

@@ -37,11 +37,11 @@ from millstream.transport.header_fields import (
 from millstream.transport.windows import HeldBytes
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
-from millstream_server.logs.queries.language.parser import QueryError, parse_query
-from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.runtime.transport.server_call import Priority
 from millstream_server.runtime.transport.server_connection import ServerConnection
 from millstream_server.runtime.transport.time_budget import TimeBudget
+from millstream_server.search.language.parser import QueryError, parse_query
+from millstream_server.search.scan.needles import Prefilter
 from tests.log_formats import check_line
 from tools.campaigns.fuzzing import (
     fuzzed_jwt,

@@ -1,8 +1,8 @@
 """The target of ``make campaign NAME=fuzz`` for the LogQL parser."""
 
-from millstream_server.logs.queries.logql.errors import LogQLError
-from millstream_server.logs.queries.logql.syntax.parser import parse
-from millstream_server.logs.queries.logql.syntax.printer import format_query
+from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.syntax.parser import parse
+from millstream_server.search.logql.syntax.printer import format_query
 
 SEED = rb"""topk by (a) (2, rate({a="\u00e9\x41", b!~`c.*`}[1h30m] offset 1d |= "d" or "e" # note
 | json f="g[0].h" | logfmt --strict i | unpack | label_format j=k | drop l, m="n" | keep o))

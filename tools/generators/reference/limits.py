@@ -11,7 +11,7 @@ from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
 from millstream_server.alerts.serving import limits as catalog
 from millstream_server.alerts.serving import validation
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.transactions import ids
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -26,18 +26,6 @@ from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
-from millstream_server.logs.loki import parameters
-from millstream_server.logs.queries import request, scope, totals
-from millstream_server.logs.queries.fields import call
-from millstream_server.logs.queries.fields.tallying import pruning
-from millstream_server.logs.queries.fields.totals import _LISTED_BYTES_MAX
-from millstream_server.logs.queries.language import parser
-from millstream_server.logs.queries.logql.calls.lines import _RESULT_MIB_MAX
-from millstream_server.logs.queries.logql.samples.totals import _POINTS_MAX
-from millstream_server.logs.queries.logql.streams.listing import ITEMS_MAX
-from millstream_server.logs.queries.logql.syntax.tokens import TOKENS_MAX
-from millstream_server.logs.queries.patterns import listing
-from millstream_server.logs.queries.scanning import hits
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.transport import (
@@ -46,6 +34,18 @@ from millstream_server.runtime.transport import (
     screened_connection,
 )
 from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
+from millstream_server.search import request, scope, totals
+from millstream_server.search.fields import call
+from millstream_server.search.fields.tallying import pruning
+from millstream_server.search.fields.totals import _LISTED_BYTES_MAX
+from millstream_server.search.language import parser
+from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX
+from millstream_server.search.logql.samples.totals import _POINTS_MAX
+from millstream_server.search.logql.streams.listing import ITEMS_MAX
+from millstream_server.search.logql.syntax.tokens import TOKENS_MAX
+from millstream_server.search.loki import parameters
+from millstream_server.search.patterns import listing
+from millstream_server.search.scan import hits
 from millstream_server.security.authentication.jwt import verification
 from millstream_server.security.serving.changes import PASSWORD_BYTES_MAX
 from tools.generators.reference.markdown import NOTE, readable

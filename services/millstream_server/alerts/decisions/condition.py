@@ -9,7 +9,7 @@ from msgspec import Struct, msgpack
 
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.standing.windows.model import Gap, Key, LineRef, Window
+from millstream_server.search.standing.windows.model import Gap, Key, LineRef, Window
 
 #: The limit on the groups in a rule's state, which is stored as one record.
 GROUPS_MAX = 5_000

@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterable
 
 from millstream_server.alerts.decisions.state import RuleState
-from millstream_server.logs.queries.standing.windows.model import Gap
+from millstream_server.search.standing.windows.model import Gap
 
 
 def covered_topics(

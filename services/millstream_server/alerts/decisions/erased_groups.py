@@ -13,7 +13,7 @@ from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import group_of
 from millstream_server.logs.line.fields import Line
-from millstream_server.logs.queries.language.parser import parse_query, required_terms
+from millstream_server.search.language.parser import parse_query, required_terms
 
 _EXAMPLES = ", such as "
 

@@ -14,8 +14,8 @@ from millstream_server.alerts.decisions.silence import Silence
 from millstream_server.alerts.decisions.state import Alert, Event, RuleState
 from millstream_server.alerts.decisions.threshold import Threshold
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.standing.windows.model import Gap, Window
 from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.search.standing.windows.model import Gap, Window
 
 # The replay once a failure has been reported. All rules keep their lines in detail for as long as
 # any rule waits, so one unavailable partition would otherwise use up their memory.

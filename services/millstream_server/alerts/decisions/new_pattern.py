@@ -10,7 +10,7 @@ from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import RuleState
 from millstream_server.logs.patterns.novelty import recognize
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.standing.windows.model import Gap, Group, Key, Window
+from millstream_server.search.standing.windows.model import Gap, Group, Key, Window
 
 # Known patterns expire in this many steps for each length of the baseline.
 _EXPIRIES = 24

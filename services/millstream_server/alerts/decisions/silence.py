@@ -7,7 +7,7 @@ from millstream_server.alerts.decisions.condition import Condition, Values, Verd
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
-from millstream_server.logs.queries.standing.windows.model import Gap, Key, LineRef, Window
+from millstream_server.search.standing.windows.model import Gap, Key, LineRef, Window
 
 
 class _LastLine(NamedTuple):

@@ -6,7 +6,7 @@ from typing import Literal
 from msgspec import Struct
 
 from millstream_server.alerts.decisions.rule import Rule
-from millstream_server.logs.queries.standing.windows.model import Key, LineRef
+from millstream_server.search.standing.windows.model import Key, LineRef
 
 Status = Literal["firing", "resolved"]
 

@@ -9,7 +9,7 @@ from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.queries.language.templates import condition_for_id
+from millstream_server.search.language.templates import condition_for_id
 
 DOUBTFUL = "no line has given the rule a value yet, and it may have a mistake"
 Signatures = Mapping[tuple[str, ...], Signature]

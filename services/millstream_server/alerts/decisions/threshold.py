@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
 from millstream_server.alerts.decisions.state import Alert
-from millstream_server.logs.queries.standing.windows.model import Key, Window
+from millstream_server.search.standing.windows.model import Key, Window
 
 # Missing lines cannot have raised the count or these statistics.
 _MONOTONIC = ("", "max", "distinct")

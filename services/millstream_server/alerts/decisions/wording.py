@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.logs.line.fields import Field
-from millstream_server.logs.queries.language.groups import condition_for
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.search.language.groups import condition_for
 
 EXAMPLES_MAX = 5
 

@@ -11,11 +11,11 @@ from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import Rule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
-from millstream_server.logs.queries.context import SearchContext
-from millstream_server.logs.queries.service import Searches
-from millstream_server.logs.queries.standing.service import past_series
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
+from millstream_server.search.context import SearchContext
+from millstream_server.search.service import Searches
+from millstream_server.search.standing.service import past_series
 
 _USUAL_WINDOWS = 20_000
 _WINDOWS_MAX = 216_000

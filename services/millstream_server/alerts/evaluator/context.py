@@ -12,9 +12,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2_grpc as pb_grpc
 from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.cluster.metadata_plane import NodePlane
-from millstream_server.logs.queries.context import SearchContext
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.search.context import SearchContext
 from millstream_server.security.authorization.authorizer import Authorizer
 
 

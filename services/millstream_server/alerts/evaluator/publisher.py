@@ -19,7 +19,7 @@ from millstream_server.alerts.evaluator.notifications import destination_of, not
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.storage.history_lines import history_line
 from millstream_server.alerts.storage.ledger import Ledger
-from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.search.standing.service import StandingQueries
 
 _log = structlog.get_logger()
 # A notification goes without the samples that cannot be read in this time.

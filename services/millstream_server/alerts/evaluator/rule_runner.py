@@ -12,11 +12,11 @@ from millstream_server.alerts.decisions.machine import RuleMachine
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import owner_caller
-from millstream_server.logs.queries.scope import Scope
-from millstream_server.logs.queries.standing.reading.series import Series
-from millstream_server.logs.queries.standing.service import StandingQueries
-from millstream_server.logs.queries.standing.windows.model import Gap
 from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.search.scope import Scope
+from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.standing.service import StandingQueries
+from millstream_server.search.standing.windows.model import Gap
 
 _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.

@@ -22,8 +22,8 @@ from millstream_server.alerts.permissions import Permissions
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes
 from millstream_server.alerts.storage.ledger import Ledger
 from millstream_server.alerts.storage.records import FENCE
-from millstream_server.logs.queries.standing.service import StandingQueries
 from millstream_server.runtime.text.quantities import counted
+from millstream_server.search.standing.service import StandingQueries
 
 _log = structlog.get_logger()
 _RETRY_S = 0.1

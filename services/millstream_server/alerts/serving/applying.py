@@ -22,11 +22,11 @@ from millstream_server.alerts.serving.validation import (
     checked_rule,
     invalid,
 )
-from millstream_server.logs.queries.request import check_query
-from millstream_server.logs.queries.scope import Scope, names_topic
-from millstream_server.logs.queries.standing.reading.topics import RULE_OWNER
 from millstream_server.runtime.rpc.access import TOPIC
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.request import check_query
+from millstream_server.search.scope import Scope, names_topic
+from millstream_server.search.standing.reading.topics import RULE_OWNER
 
 
 class ApplyPlan:

@@ -7,12 +7,12 @@ from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
 from millstream_server.alerts.permissions import Permissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import check_search
-from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.search.scope import ENTRIES_MAX, names_topic
 
 
 class SavedSearchServicer:

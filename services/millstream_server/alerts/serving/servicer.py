@@ -21,7 +21,6 @@ from millstream_server.alerts.serving.validation import (
     printable_name,
     time_range,
 )
-from millstream_server.logs.queries.scope import Scope, names_topic
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -35,6 +34,7 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.search.scope import Scope, names_topic
 
 _MUTE_MS_MAX = 366 * DAY_MS
 _TESTED_MS_MAX = 366 * DAY_MS

@@ -15,9 +15,9 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.alerts.serving.limits import ITEM_BYTES_MAX
-from millstream_server.logs.queries.request import check_query, starting_position
-from millstream_server.logs.queries.scope import Scope, names_topic
 from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.request import check_query, starting_position
+from millstream_server.search.scope import Scope, names_topic
 
 DAY_MS = 86_400_000
 _NAME_LENGTH_MAX = 100
@@ -118,7 +118,7 @@ def _check_topics(entries: Sequence[str]) -> None:
 
 
 def _settle_condition(rule: pb.AlertRule) -> None:
-    from millstream_server.logs.queries.statistics.names import parse_statistic
+    from millstream_server.search.statistics.names import parse_statistic
 
     if not rule.kind or rule.kind not in pb.AlertKind.values():
         raise invalid("the kind must be a threshold, silence or a new pattern")

@@ -1,8 +1,8 @@
 """`DescribeLogDirs`: describes this broker's own log directory."""
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.rpc.access import TOPIC, Access
 
 

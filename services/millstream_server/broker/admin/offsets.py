@@ -10,11 +10,11 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.deletions import until_deleted
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
-from millstream_server.broker.replicas.isolation import READ_UNCOMMITTED, Isolation, grpc_isolation
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
+from millstream_server.broker.state.isolation import READ_UNCOMMITTED, Isolation, grpc_isolation
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice

@@ -9,12 +9,12 @@ from functools import partial
 import structlog
 
 from millstream_server.broker.disk_space import limit_plan
-from millstream_server.broker.replicas.disk_shares import tight_below_bytes
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import deleted_end, evictable_end
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
+from millstream_server.broker.resources.disk_shares import tight_below_bytes
 from millstream_server.storage.model.retention import LogPart
 
 _log = structlog.get_logger()

@@ -8,7 +8,7 @@ from prometheus_client.registry import Collector
 
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.monitor import DiskMonitor
-from millstream_server.broker.replicas.disk import Disk
+from millstream_server.broker.resources.disk import Disk
 
 
 class DiskMetrics(Collector):

@@ -5,11 +5,11 @@ from typing import Protocol
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_header
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation
-from millstream_server.broker.replicas.push_queue import PushedPartition
+from millstream_server.broker.pushing.push_queue import PushedPartition
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import has_append_time
+from millstream_server.broker.resources.runs import has_append_time
+from millstream_server.broker.state.isolation import READ_COMMITTED, Isolation
 from millstream_server.storage.model.run import Run
 
 

@@ -8,11 +8,11 @@ from millstream_server.broker.fetch.cursor import Cursor
 from millstream_server.broker.fetch.fetch_wire import encode_entry, error_header
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.fetch.position import TruncatedLog, check_position
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, grpc_isolation
-from millstream_server.broker.replicas.pending_progress import PendingProgress
-from millstream_server.broker.replicas.push_queue import PushQueue, join_entries
+from millstream_server.broker.pushing.pending_progress import PendingProgress
+from millstream_server.broker.pushing.push_queue import PushQueue, join_entries
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.isolation import READ_COMMITTED, grpc_isolation
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.outlet import Outlet

@@ -11,11 +11,11 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.offsets import resolve
 from millstream_server.broker.fetch.decoding import Decoded, Window, decode_run
 from millstream_server.broker.fetch.position import check_position
-from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.isolation import grpc_isolation
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import has_append_time
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.resources.runs import has_append_time
+from millstream_server.broker.state.isolation import grpc_isolation
 
 # A reader yields records, or a gap if the request asks for gaps.
 Read = list[pb.SubscribedRecord] | pb.SubscribedGap

@@ -19,8 +19,8 @@ from millstream_server.broker.fetch.local_reading import LocalReading, Read
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
-from millstream_server.broker.replicas.isolation import grpc_isolation
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.state.isolation import grpc_isolation
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options

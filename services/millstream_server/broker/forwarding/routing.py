@@ -4,7 +4,7 @@ import contextlib
 
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, create_with_defaults, lacks_any
 from millstream_server.runtime.rpc.access import Operation, topics

@@ -26,18 +26,18 @@ from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
-from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
+from millstream_server.broker.resources.jobs import run_job
+from millstream_server.broker.state.partition import Partition, Role
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 
 if TYPE_CHECKING:
-    from millstream_server.broker.restoring.restorer import Restorer
+    from millstream_server.backup.broker.restoring.restorer import Restorer
 
 _log = structlog.get_logger()
 # The number of partitions that are processed together. It is large enough to share syncs, and small
@@ -288,7 +288,7 @@ class Reconciler:
         if self._restorer is None:
             if key not in self.image.backups.sources:
                 return False
-            from millstream_server.broker.restoring.restorer import Restorer
+            from millstream_server.backup.broker.restoring.restorer import Restorer
 
             self._restorer = Restorer(self._replicas, self._upkeep, on_seeded=self._queue)
         return self._restorer.awaits_seed(key, self._log_config(topic, state))

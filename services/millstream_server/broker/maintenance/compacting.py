@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import structlog
 
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.compaction.compaction import CompactionPlan, Replacement
 from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError

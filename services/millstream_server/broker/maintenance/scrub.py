@@ -10,12 +10,12 @@ import asyncio
 import structlog
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.replicas.byte_rate import ByteRate
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import measure
 from millstream_server.broker.replicas.sealed_checks import verify_sealed
+from millstream_server.broker.resources.byte_rate import ByteRate
+from millstream_server.broker.resources.jobs import run_job
+from millstream_server.broker.resources.runs import measure
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.sealed_reads import UnfilledError
 from millstream_server.storage.model.errors import LogGoneError, OffsetOutOfRangeError, StorageError

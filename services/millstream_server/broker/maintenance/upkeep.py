@@ -8,12 +8,12 @@ import structlog
 from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.maintenance.overdue_records import has_overdue_records
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
 

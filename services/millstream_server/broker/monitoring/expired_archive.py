@@ -9,11 +9,11 @@ from copy import copy
 from msgspec.structs import replace
 
 from millstream_metadata.archive import ArchivePointer
+from millstream_server.archive.broker.rules.expiry import Expiry
 from millstream_server.archive.loader import ManifestLoader
 from millstream_server.archive.manifests.format import Head, PageRef
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.broker.archiving.rules.expiry import Expiry
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.unsealed import lasting_bytes

@@ -16,9 +16,9 @@ from millstream_server.broker.monitoring.own_archive import (
 )
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS
-from millstream_server.broker.replicas.counters import TopicCounters
+from millstream_server.broker.resources.counters import TopicCounters
 
 _SAMPLE_MS = 5_000
 _HISTORY_MS = 30 * 60_000

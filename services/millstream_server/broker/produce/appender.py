@@ -22,10 +22,10 @@ from millstream_server.broker.produce.validation import (
     check_payloads,
     parse_batches,
 )
-from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.record_times import check_times
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append
+from millstream_server.broker.state.record_times import check_times
 from millstream_server.broker.transactions.admission import Admission
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.storage.model.appends import IncomingBatch

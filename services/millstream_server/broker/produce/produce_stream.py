@@ -19,7 +19,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
-from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.state.appends import Append
 from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.callers import Caller

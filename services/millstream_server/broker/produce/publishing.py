@@ -20,8 +20,8 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
-from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.logs.ingestion.writer import Lines
 from millstream_server.runtime.rpc.callers import Caller

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Protocol
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.appends import Outcome
-from millstream_server.broker.replicas.partition import Partition
+from millstream_server.broker.state.appends import Outcome
+from millstream_server.broker.state.partition import Partition
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock
 

@@ -7,15 +7,15 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
 from millstream_server.broker.replicas.archive_status import ArchiveProgress
 from millstream_server.broker.replicas.backup_status import BackupProgress
-from millstream_server.broker.replicas.cold_reads import ColdReads
-from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.conversions import Conversions
-from millstream_server.broker.replicas.counters import BrokerCounters
-from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.lasting_backlog import LastingBacklog
-from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.seal_backlog import SealBacklog
 from millstream_server.broker.replicas.sealed_jobs import SealedJobs
+from millstream_server.broker.resources.cold_reads import ColdReads
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.resources.conversions import Conversions
+from millstream_server.broker.resources.counters import BrokerCounters
+from millstream_server.broker.resources.disk import Disk
+from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock, Executor
 from millstream_server.runtime.system.soon import Soon

@@ -13,15 +13,15 @@ from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.sealed_jobs import SealedJobs
+from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import T
+from millstream_server.sealing.format.jobs import Job, Result
 from millstream_server.storage.log.filled_spans import CACHE_BYTES, FilledSpan
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_reader import accept_fill
 from millstream_server.storage.log.sealed_reads import Fill, UnfilledError
 from millstream_server.storage.model.errors import StorageError
-from millstream_server.storage.sealed.jobs import Job, Result
 
 _ATTEMPTS = 3
 # A span is evicted when it has not been used for between one and two of these periods.

@@ -13,9 +13,9 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
-from millstream_server.broker.replicas.counters import BUCKETS_S, BrokerCounters, Histogram
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.resources.counters import BUCKETS_S, BrokerCounters, Histogram
 from millstream_server.runtime.identity import NodeIdentity
 
 _PARTITION = ("topic", "partition")

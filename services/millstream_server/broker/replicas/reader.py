@@ -26,10 +26,10 @@ from msgspec.structs import replace
 from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.filling import UNFINISHED, Filling, UnloadedError
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import (
+from millstream_server.broker.replicas.sealed_checks import verify_sealed
+from millstream_server.broker.resources.jobs import run_job
+from millstream_server.broker.resources.runs import (
     first_append_ms,
     has_append_time,
     has_records,
@@ -38,7 +38,7 @@ from millstream_server.broker.replicas.runs import (
     read_run,
     record_ranges,
 )
-from millstream_server.broker.replicas.sealed_checks import verify_sealed
+from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.chunks import Location

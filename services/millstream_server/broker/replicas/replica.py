@@ -14,11 +14,11 @@ from millstream.record import parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.appends import Append, Outcome
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.counters import TopicCounters
-from millstream_server.broker.replicas.partition import Partition, Role
-from millstream_server.broker.replicas.record_times import timestamp_warning
+from millstream_server.broker.resources.counters import TopicCounters
+from millstream_server.broker.state.appends import Append, Outcome
+from millstream_server.broker.state.partition import Partition, Role
+from millstream_server.broker.state.record_times import timestamp_warning
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch

@@ -4,9 +4,9 @@ never imports."""
 from typing import Protocol
 
 from millstream_server.runtime.system.worker_pool import WorkerPool
-from millstream_server.storage.sealed.jobs import Job, Result, decode_result, encode
+from millstream_server.sealing.format.jobs import Job, Result, decode_result, encode
 
-_WORKER_MODULE = "millstream_server.sealing.worker"
+_WORKER_MODULE = "millstream_server.sealing.worker.process"
 # A worker holds more memory than an idle broker, and takes about half a second to start. Clients
 # wait for the start of a fill worker, so it stays longer. The rewrite worker outlasts the 15 quiet
 # seconds after which, by default, the end of a burst is sealed and merged.

@@ -15,7 +15,7 @@ from typing import Self
 from msgspec import Struct, field
 
 from millstream_metadata.image import Image
-from millstream_server.broker.replicas.partition import Partition
+from millstream_server.broker.state.partition import Partition
 
 
 class Brokers(Struct, frozen=True):

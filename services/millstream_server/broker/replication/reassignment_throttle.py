@@ -5,8 +5,8 @@ throttled, it would fall behind again with every new record and never join the I
 """
 
 from millstream_metadata.image import Image
-from millstream_server.broker.replicas.byte_rate import ByteRate
 from millstream_server.broker.replication.transfers import Lane
+from millstream_server.broker.resources.byte_rate import ByteRate
 
 
 class ReassignmentThrottle:

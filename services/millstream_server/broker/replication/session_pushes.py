@@ -5,11 +5,10 @@ from typing import Protocol
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.pending_progress import PendingProgress
-from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
+from millstream_server.broker.pushing.pending_progress import PendingProgress
+from millstream_server.broker.pushing.push_queue import PushedPartition, PushQueue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import from_within, read_run
 from millstream_server.broker.replicas.tiers import archived_end
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
@@ -19,6 +18,7 @@ from millstream_server.broker.replication.transfers import (
     LaneBounds,
     Transfer,
 )
+from millstream_server.broker.resources.runs import from_within, read_run
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.run import Run
 

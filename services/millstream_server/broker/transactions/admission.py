@@ -12,8 +12,8 @@ from functools import partial
 
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.appends import Append, Join
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append, Join
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.storage.model.producers import Decision
 

@@ -9,8 +9,8 @@ from millstream.v1 import transaction_service_pb2 as public_pb
 from millstream_metadata.metadata_version import TRANSACTIONS_VERSION, check_transactions_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
-from millstream_server.broker.replicas.appends import Append, Join
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.state.appends import Append, Join
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 
 # The errors that are about the transaction. Any other error means that the coordinator is in

@@ -7,9 +7,9 @@ from millstream.v1 import transaction_service_pb2 as public_pb
 from millstream_metadata.metadata_version import check_transactions_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
-from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.appends import Append
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service

@@ -22,7 +22,7 @@ from millstream_server.cli.logs.rendering.json_lines import json_lines
 from millstream_server.cli.logs.rendering.local_time import Buckets
 from millstream_server.cli.logs.rendering.statistics import estimates_note, statistics_table
 from millstream_server.cli.logs.session import Session
-from millstream_server.logs.queries.grouping.series import series_of
+from millstream_server.search.grouping.series import series_of
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.runtime.system.production import SystemFiles
-from millstream_server.storage.sealed.jobs import (
+from millstream_server.sealing.format.jobs import (
     Failed,
     FailureKind,
     Filled,
@@ -19,7 +19,7 @@ from millstream_server.storage.sealed.jobs import (
     Verified,
     VerifyJob,
 )
-from millstream_server.storage.sealed.placeholders import is_placeholder
+from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.storage.segment.names import (
     OUTLINE_SUFFIX,
     PARQUET_SUFFIX,
@@ -107,7 +107,7 @@ class SealedFiles:
         return "", result.needs_refresh
 
     def _run(self, job: Job) -> Result:
-        from millstream_server.sealing.run import run_job
+        from millstream_server.sealing.worker.run import run_job
 
         return run_job(job, SystemFiles(), self._cache)
 

@@ -12,9 +12,9 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation, kafka_isolation
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.isolation import READ_COMMITTED, Isolation, kafka_isolation
 from millstream_server.kafka.partitions.alarm import Alarm
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code

@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.broker.replicas.isolation import Isolation, kafka_isolation
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.isolation import Isolation, kafka_isolation
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends

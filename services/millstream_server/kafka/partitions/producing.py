@@ -17,8 +17,8 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.produce.limits import ByteBudget
-from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.record_times import InvalidTimestamp
+from millstream_server.broker.state.appends import Append
+from millstream_server.broker.state.record_times import InvalidTimestamp
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.sequence_gaps import (
     PartitionName,

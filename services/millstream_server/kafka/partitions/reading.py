@@ -7,9 +7,9 @@ from functools import partial
 from msgspec import Struct
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.replicas.isolation import Isolation
 from millstream_server.broker.replicas.reader import KafkaBatches, Reader
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.state.isolation import Isolation
 from millstream_server.kafka.protocol.messages import fetch
 
 # The most that one request may read on the event loop. Tiny batches take a few milliseconds.

@@ -5,8 +5,8 @@ pyarrow cannot copy a row group without decoding it and compressing it again.
 
 from collections.abc import Sequence
 
+from millstream_server.sealing.format.manifest import MAGIC
 from millstream_server.sealing.parquet.thrift import Struct, decode_struct, encode_struct
-from millstream_server.storage.sealed.manifest import MAGIC
 
 # The field numbers of FileMetaData, RowGroup, ColumnChunk and ColumnMetaData in parquet.thrift.
 _FILE_ROWS, _FILE_GROUPS = 3, 4

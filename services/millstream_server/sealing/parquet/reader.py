@@ -11,12 +11,8 @@ from typing import Generic, NamedTuple, TypeVar
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from millstream_server.sealing.parquet.footer import group_entries
-from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
-from millstream_server.sealing.parquet.thrift import Struct
-from millstream_server.sealing.rows.schema import Rows
-from millstream_server.storage.sealed.cached import Range, require
-from millstream_server.storage.sealed.manifest import (
+from millstream_server.sealing.format.cached import Range, require
+from millstream_server.sealing.format.manifest import (
     CHUNK,
     MAGIC,
     Manifest,
@@ -27,6 +23,10 @@ from millstream_server.storage.sealed.manifest import (
     read_trailer,
     verify_start,
 )
+from millstream_server.sealing.parquet.footer import group_entries
+from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
+from millstream_server.sealing.parquet.thrift import Struct
+from millstream_server.sealing.rows.schema import Rows
 
 T = TypeVar("T")
 _MIB = 1024 * 1024

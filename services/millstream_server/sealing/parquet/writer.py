@@ -9,16 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
-from millstream_server.sealing.files.job_files import Target
-from millstream_server.sealing.parquet.footer import group_entries, with_groups
-from millstream_server.sealing.parquet.layout import STORED, to_stored
-from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.sealing.parquet.thrift import Struct
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import flags_of, headers_of, numbers_of, strings_of
-from millstream_server.sealing.rows.groups import record_sizes
-from millstream_server.sealing.rows.schema import Rows
-from millstream_server.storage.sealed.manifest import (
+from millstream_server.sealing.format.manifest import (
     CHUNK,
     FORMAT_VERSION,
     MAGIC,
@@ -29,6 +20,15 @@ from millstream_server.storage.sealed.manifest import (
     encode_tail,
     read_exactly,
 )
+from millstream_server.sealing.parquet.footer import group_entries, with_groups
+from millstream_server.sealing.parquet.layout import STORED, to_stored
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.thrift import Struct
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import flags_of, headers_of, numbers_of, strings_of
+from millstream_server.sealing.rows.groups import record_sizes
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.worker.files.job_files import Target
 
 # On log lines with random ids, level 1 is faster than the default of 3, and its output is smaller.
 _ZSTD_LEVEL = 1

@@ -7,8 +7,8 @@ from io import BytesIO
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.extraction import Lines
 from millstream_server.logs.line.streams import Headers
+from millstream_server.sealing.columns.extraction import Lines
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.schema import Rows

@@ -10,6 +10,8 @@ from millstream.record.batch import CODEC_MASK
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
 from millstream.record.wire import encode_varint
 from millstream.v1.record_pb2 import HeaderColumns, Records
+from millstream_server.sealing.format.manifest import CorruptFileError
+from millstream_server.sealing.format.placeholders import Placeholder
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import (
     Numbers,
@@ -23,8 +25,6 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.compacted_batches import is_joined, stored_batch
 from millstream_server.storage.batches.payloads import compressed
-from millstream_server.storage.sealed.manifest import CorruptFileError
-from millstream_server.storage.sealed.placeholders import Placeholder
 
 BATCH_COLUMNS = (
     schema.OFFSET,

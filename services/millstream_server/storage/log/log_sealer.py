@@ -14,6 +14,21 @@ from msgspec import Struct
 
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
+from millstream_server.sealing.format.jobs import (
+    EraseJob,
+    Failed,
+    FailureKind,
+    FindErasedJob,
+    FoundErased,
+    PlainSource,
+    Result,
+    RewriteJob,
+    Rewritten,
+    SealedPaths,
+    SealedSource,
+    Source,
+    UnsealJob,
+)
 from millstream_server.storage.compaction.compaction import Replacement
 from millstream_server.storage.log.append_times import AppendTimes
 from millstream_server.storage.log.log_cleaner import LogCleaner
@@ -33,21 +48,6 @@ from millstream_server.storage.model.seal_plan import (
     SettledSegment,
     choose_rewrite,
     count_final,
-)
-from millstream_server.storage.sealed.jobs import (
-    EraseJob,
-    Failed,
-    FailureKind,
-    FindErasedJob,
-    FoundErased,
-    PlainSource,
-    Result,
-    RewriteJob,
-    Rewritten,
-    SealedPaths,
-    SealedSource,
-    Source,
-    UnsealJob,
 )
 from millstream_server.storage.segment.names import (
     OUTLINE_SUFFIX,

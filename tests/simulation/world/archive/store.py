@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.broker.replicas.config import ArchiveConfig
+from millstream_server.broker.resources.config import ArchiveConfig
 from tests.fakes.memory_store import Faults, MemoryBucket, MemoryStore
 from tests.simulation.world.process import Process
 

@@ -11,7 +11,7 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.separate.client import BackupClient
 from millstream_server.backup.separate.guard import DivergedBackupError
 from millstream_server.backup.separate.run import SeparateBackup
-from millstream_server.sealing.stored_segments import local_rewriter
+from millstream_server.backup.separate.segment_erasure import local_rewriter
 from tests.fakes.memory_store import Faults, MemoryBucket, MemoryStore
 from tests.simulation.world.clients import client_process, opener
 from tests.simulation.world.world import World

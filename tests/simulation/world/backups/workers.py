@@ -6,11 +6,11 @@ from contextlib import closing
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.scanning.batch_source import BatchSource
-from millstream_server.logs.queries.scanning.scan import scan
-from millstream_server.logs.queries.scanning.source import UnreadableError
-from millstream_server.logs.queries.workers import Workers
 from millstream_server.runtime.system.interfaces import Files
+from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.workers import Workers
 
 # The log can change during this time.
 _QUEUED_S = 0.01
@@ -33,7 +33,7 @@ class SimSearchWorkers(Workers):
 
     def _scan(self, task: pb.ScanTask) -> pb.ScanResult:
         if not task.HasField("segment"):  # Most schedules need not import pyarrow.
-            from millstream_server.logs.queries.scanning.sealed.scanner import SealedScanner
+            from millstream_server.search.scan.sealed.scanner import SealedScanner
 
             return SealedScanner(self._files).scan(task, lambda: False)
         segment = task.segment

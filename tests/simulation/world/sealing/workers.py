@@ -4,7 +4,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.storage.sealed.jobs import (
+from millstream_server.sealing.format.jobs import (
     DivideJob,
     Failed,
     FillJob,

@@ -15,8 +15,8 @@ from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.state.partition import Role
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFile, SystemFiles

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from millstream.record import decode_records, iterate_frames, parse_header
-from millstream_server.broker.replicas.runs import from_within, measure
+from millstream_server.broker.resources.runs import from_within, measure
 from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.compacting import keyed_batch, rows_of

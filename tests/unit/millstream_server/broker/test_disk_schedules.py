@@ -8,7 +8,7 @@ from typing import Any
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFiles

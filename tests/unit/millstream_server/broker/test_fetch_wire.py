@@ -13,9 +13,9 @@ from millstream_server.broker.fetch.fetch_wire import (
     error_header,
     progress_header,
 )
-from millstream_server.broker.replicas.credit import Credit
-from millstream_server.broker.replicas.push_queue import join_entries
-from millstream_server.broker.replicas.runs import measure
+from millstream_server.broker.pushing.credit import Credit
+from millstream_server.broker.pushing.push_queue import join_entries
+from millstream_server.broker.resources.runs import measure
 from millstream_server.broker.servicer import parse_produce_request
 
 U64 = st.integers(0, (1 << 64) - 1)

@@ -12,9 +12,9 @@ from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.fetch.decoding import Window, decode_run
 from millstream_server.broker.produce.kafka_intake import wrap
-from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.conversions import Conversions
-from millstream_server.broker.replicas.runs import measure
+from millstream_server.broker.resources.conversions import Conversions
+from millstream_server.broker.resources.runs import measure
+from millstream_server.broker.state.appends import Append
 from millstream_server.cli.segments.inspection import inspect_segment
 from millstream_server.cli.segments.records import batch_records
 from millstream_server.storage.batches.kafka_batches import unwrap

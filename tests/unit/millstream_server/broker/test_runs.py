@@ -4,7 +4,7 @@ merged."""
 import pytest
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.broker.replicas.runs import from_within, measure
+from millstream_server.broker.resources.runs import from_within, measure
 from millstream_server.storage.batches.compacted_batches import BatchCompactor
 from tests.fakes.stored_batches import framed, records_in, stored_batch
 

@@ -8,7 +8,7 @@ from millstream.v1.backup_service_pb2 import BeginBackupResponse
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.points import publish_point, write_point
-from millstream_server.cli.admin.backups import update_continuous
+from millstream_server.cli.commands.backups.client import update_continuous
 
 ROOT = "cluster/archive"
 CUT_MS = 2_000

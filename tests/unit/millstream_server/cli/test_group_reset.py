@@ -8,7 +8,7 @@ from millstream_server.cli.admin.group_reset import (
     parse_topic_choice,
     plan_resets,
 )
-from millstream_server.cli.commands.reset import choose_target
+from millstream_server.cli.commands.groups.reset import choose_target
 from millstream_server.cli.invocation.failures import UsageError
 
 NOW = 1_700_000_000_000

@@ -51,7 +51,9 @@ def imported_by(*arguments, prelude=""):
 
 
 def command_modules(modules):
-    return {name.removeprefix(_COMMANDS) for name in modules if name.startswith(_COMMANDS)}
+    """Return the names of the modules in the packages of commands, without their packages."""
+    names = (name.removeprefix(_COMMANDS) for name in modules if name.startswith(_COMMANDS))
+    return {name.partition(".")[2] for name in names if "." in name}
 
 
 def test_serve_imports_no_other_command_and_no_client(tmp_path):
@@ -117,7 +119,16 @@ def test_a_client_command_imports_no_other_command_and_no_server(arguments, modu
 
 
 def test_the_commands_of_clients_load_without_the_modules_that_windows_lacks():
-    commands = ("produce", "consume", "topic", "group", "cluster", "quorum", "search", "tail")
+    commands = (
+        "records.produce",
+        "records.consume",
+        "topics.topic",
+        "groups.group",
+        "clusters.cluster",
+        "clusters.quorum",
+        "logs.search",
+        "logs.tail",
+    )
     program = "import sys; sys.modules['fcntl'] = sys.modules['resource'] = None; import "
     subprocess.run(
         [sys.executable, "-c", program + ", ".join(_COMMANDS + one for one in commands)], check=True

@@ -9,7 +9,7 @@ import pytest
 from millstream import TimedOutError, UnknownTopicError
 from millstream._admin.types import BrokerInfo, PartitionReassignments, ReassignmentInfo
 from millstream._client.cluster import NodeInfo, PartitionInfo, TopicInfo
-from millstream_server.cli.commands import replicate
+from millstream_server.cli.commands.clusters import replicate
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.main import main
 

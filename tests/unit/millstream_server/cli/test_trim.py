@@ -12,7 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin import offsets
 from millstream_server.broker.monitoring.own_usage import OwnUsage
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.commands import trim
+from millstream_server.cli.commands.topics import trim
 from millstream_server.cli.main import main
 from millstream_server.storage.log.segment_trim import SegmentTrimmer
 from millstream_server.testing import Cluster

@@ -8,12 +8,12 @@ import pyarrow as pa
 import pytest
 from msgspec.structs import astuple
 
-from millstream_server.sealing.files import job_files
+from millstream_server.sealing.format import manifest
+from millstream_server.sealing.format.jobs import Failed, FailureKind, Rewritten, VerifyJob
 from millstream_server.sealing.parquet import footer, writer
 from millstream_server.sealing.parquet.layout import to_stored
 from millstream_server.sealing.parquet.reader import ReadCache
-from millstream_server.storage.sealed import manifest
-from millstream_server.storage.sealed.jobs import Failed, FailureKind, Rewritten, VerifyJob
+from millstream_server.sealing.worker.files import job_files
 from tests.fakes.memory_files import Fault
 from tests.fakes.sealed_files import Batches, Disk, random_batches, rows_in
 from tests.fakes.stored_batches import framed

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from millstream_server.runtime.system.worker_process import LENGTH
-from millstream_server.storage.sealed import jobs
+from millstream_server.sealing.format import jobs
 from tests.fakes.sealed_files import random_batches, rows_in, unframed
 from tests.fakes.stored_batches import framed
 
@@ -21,7 +21,7 @@ def test_a_worker_survives_a_failed_job_seals_fills_and_exits_with_its_socket(tm
     source = jobs.PlainSource(str(tmp_path / "log"), size, 0, batches.end_offset)
     paths = jobs.SealedPaths(*(str(tmp_path / name) for name in ("outline", "parquet", "index")))
     ours, theirs = socket.socketpair()
-    command = [sys.executable, "-m", "millstream_server.sealing.worker"]
+    command = [sys.executable, "-m", "millstream_server.sealing.worker.process"]
     with subprocess.Popen(command, stdin=theirs), ours, ours.makefile("rb") as results:
         theirs.close()
 

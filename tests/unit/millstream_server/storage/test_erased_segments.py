@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from millstream_server.erasure.offsets import ErasedOffsets
-from millstream_server.sealing.run import run_job
+from millstream_server.sealing.worker.run import run_job
 from tests.fakes.compacting import rows_of
 from tests.fakes.sealed_logs import append_lines, crashes_during, reopened, sealed_log, stray_files
 from tests.fakes.sealing import run_plan, seal

@@ -7,7 +7,7 @@ from errno import EACCES, ENOSPC
 import pytest
 from msgspec.structs import replace
 
-from millstream_server.sealing.run import run_job
+from millstream_server.sealing.worker.run import run_job
 from millstream_server.storage.checkpoints.folder_checkpoints import FolderCheckpoints
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import (

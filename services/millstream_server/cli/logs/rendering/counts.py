@@ -25,8 +25,8 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     padded,
     width_of,
 )
-from millstream_server.logs.queries.language.values import digest
 from millstream_server.runtime.text.control_characters import visible
+from millstream_server.search.language.values import digest
 
 _GAP = "  "
 _BAR_WIDTH_MIN = 10

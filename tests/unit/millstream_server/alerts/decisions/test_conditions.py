@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.logs.queries.standing.windows.model import Gap
+from millstream_server.search.standing.windows.model import Gap
 from tests.fakes.alert_world import World
 
 DOWN = (Gap("unavailable", "logs.a-0 cannot be read"),)

@@ -8,7 +8,7 @@ from millstream_metadata.backups import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
-from millstream_server.broker.erasing.version_checks import VersionChecks
+from millstream_server.erasure.broker.version_checks import VersionChecks
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
 
 

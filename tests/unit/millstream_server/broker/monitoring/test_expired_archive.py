@@ -2,8 +2,8 @@
 
 import pytest
 
+from millstream_server.archive.broker.rules.expiry import Expiry
 from millstream_server.archive.loader import ManifestLoader
-from millstream_server.broker.archiving.rules.expiry import Expiry
 from millstream_server.broker.monitoring.expired_archive import find_expired_end
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.manifests import FOLDER, ManifestWriter

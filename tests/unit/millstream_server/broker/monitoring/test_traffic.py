@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
-from millstream_server.broker.replicas.counters import BrokerCounters
+from millstream_server.broker.resources.counters import BrokerCounters
 
 
 @pytest.fixture

@@ -12,11 +12,11 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.scrub import Scrub
 from millstream_server.broker.replicas import filling
-from millstream_server.broker.replicas.isolation import READ_COMMITTED
+from millstream_server.broker.state.isolation import READ_COMMITTED
 from millstream_server.runtime.system.production import SystemFiles
-from millstream_server.sealing.run import run_job
+from millstream_server.sealing.format.jobs import Failed, FailureKind
+from millstream_server.sealing.worker.run import run_job
 from millstream_server.storage.model.errors import LogDamagedError
-from millstream_server.storage.sealed.jobs import Failed, FailureKind
 from tests.fakes.broker_node import batch_of, produce_request
 from tests.fakes.scripted_joins import produce
 from tests.fakes.sealing import seal

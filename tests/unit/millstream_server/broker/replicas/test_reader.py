@@ -16,7 +16,8 @@ SERVER = Path(millstream_server.__file__).parent
 NOT_FOR_CLIENTS = (
     "broker/replication/",
     "broker/maintenance/",
-    "broker/replicas/partition.py",
+    "sealing/broker/",
+    "broker/state/partition.py",
     "broker/replicas/append_expiry.py",
     "broker/replicas/metrics.py",
     "kafka/protocol/messages/",
@@ -35,7 +36,7 @@ ALLOWED_FUNCTIONS = {
         "append_marker",
     },
     # These functions fill in the response field that reports the high watermark.
-    "broker/replicas/push_queue.py": {"progress_unknown", "take_progress"},
+    "broker/pushing/push_queue.py": {"progress_unknown", "take_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
     "kafka/partitions/fetching.py": {"_set_offsets"},
     "broker/monitoring/own_usage.py": {"_describe"},

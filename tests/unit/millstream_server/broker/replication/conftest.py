@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.image import Reassignment
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata

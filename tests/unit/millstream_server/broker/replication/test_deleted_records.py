@@ -13,7 +13,7 @@ from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin import deletions, offsets
-from millstream_server.broker.replicas.followers import Followers
+from millstream_server.broker.state.followers import Followers
 from millstream_server.storage.checkpoints.offset_checkpoint import OffsetCheckpoint
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError

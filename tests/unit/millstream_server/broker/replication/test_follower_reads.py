@@ -9,7 +9,7 @@ import pytest
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.storage.model.markers import Marker, marker_batch
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata

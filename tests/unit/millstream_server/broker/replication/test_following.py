@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from millstream.record import parse_header
 from millstream.record.batch import iterate_frames
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import CATCH_UP, TAIL, ScriptedLeader, leader_frame

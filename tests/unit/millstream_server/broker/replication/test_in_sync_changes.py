@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState, Reassignment
-from millstream_server.broker.replicas.partition import Partition
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
+from millstream_server.broker.state.partition import Partition
 
 STATE = PartitionState(
     number=0,

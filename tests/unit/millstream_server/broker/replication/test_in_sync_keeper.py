@@ -8,7 +8,7 @@ import pytest
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.broker.replicas.in_sync import InSyncSet
+from millstream_server.broker.state.in_sync import InSyncSet
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower

@@ -13,8 +13,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState
-from millstream_server.broker.replicas.partition import Partition
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
+from millstream_server.broker.state.partition import Partition
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.push_queue import join_entries
+from millstream_server.broker.pushing.push_queue import join_entries
 from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,

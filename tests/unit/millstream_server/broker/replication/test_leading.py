@@ -11,7 +11,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import CATCH_UP, TAIL, ScriptedFollower, records_in

@@ -7,7 +7,7 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.resources.config import BrokerConfig
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader

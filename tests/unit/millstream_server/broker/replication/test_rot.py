@@ -11,7 +11,7 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.broker.replicas.partition import Role
+from millstream_server.broker.state.partition import Role
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request

@@ -7,9 +7,9 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.conversions import Conversions
-from millstream_server.broker.replicas.isolation import READ_COMMITTED
 from millstream_server.broker.replicas.reader import Reader
+from millstream_server.broker.resources.conversions import Conversions
+from millstream_server.broker.state.isolation import READ_COMMITTED
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.broker_node import batch_of, produce_request
 from tests.fakes.compacting import compact, keyed_batch

@@ -10,7 +10,7 @@ from kio.schema.metadata.v13 import request as v13
 
 from millstream import OffsetSpec, TopicPartition
 from millstream.testing import Cluster
-from millstream_server.broker.replicas.followers import Followers
+from millstream_server.broker.state.followers import Followers
 from tests.fakes.kafka_batches import Sent, kafka_batch, read_by_kafka
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_partitions import ask, results

@@ -14,7 +14,7 @@ from kio.schema.errors import ErrorCode
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.produce.validation import parse_batches
-from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.state.appends import Append
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.port.routes import Routes

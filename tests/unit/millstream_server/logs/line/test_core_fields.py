@@ -10,8 +10,8 @@ from millstream import CoreFields
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import NESTED, Line
 from millstream_server.logs.line.formats.table import ALIASES
-from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.scan.needles import Prefilter
 from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS
 
 pytestmark = pytest.mark.slow

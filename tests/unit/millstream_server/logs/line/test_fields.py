@@ -5,8 +5,8 @@ import json
 import pytest
 
 from millstream_server.logs.line.fields import Field, Line
-from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.scan.needles import Prefilter
 from tests.log_formats import WRAPPERS
 
 ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET %s HTTP/1.1" 200 1'

@@ -6,13 +6,13 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.columns.cells import cell_of
-from millstream_server.logs.columns.extraction import Lines
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.level_names import LEVELS
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.sealing.columns.cells import cell_of
+from millstream_server.sealing.columns.extraction import Lines
 from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
 from tests.log_formats import WRAPPERS
 

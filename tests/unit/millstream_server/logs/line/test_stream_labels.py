@@ -6,7 +6,7 @@ from millstream_server.logs.line import streams
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.streams import PushedStream
-from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.search.language.parser import parse_query
 
 DEFAULTS = {"topic": "logs", "service_name": "unknown_service", "detected_level": "unknown"}
 

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.patterns.signatures import example_of, signature_of
-from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.search.language.parser import parse_query
 
 
 def line_of(value):

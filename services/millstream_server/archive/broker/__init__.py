@@ -1,0 +1,1 @@
+"""A broker's part in the archive: it uploads sealed segments, and reads them back."""

@@ -1,0 +1,67 @@
+"""Applies retention.ms and retention.bytes to the archived part of a log."""
+
+from millstream_server.archive.broker.archiving.led_manifest import LedManifest
+from millstream_server.archive.broker.rules.expiry import Expiry
+from millstream_server.archive.manifests.format import ArchivedSegment
+from millstream_server.broker.replicas.unsealed import lasting_bytes
+from millstream_server.storage.model.config import LogConfig
+
+
+class Retention:
+    """Raises the log start offset, which ``Trimming`` then applies to the manifest."""
+
+    def __init__(self, manifest: LedManifest) -> None:
+        self._manifest = manifest
+        self._context = manifest.context
+        self._replica = manifest.replica
+        # When retention was last applied, and with which settings.
+        self._applied_ms = 0
+        self._applied: LogConfig | None = None
+        # While the oldest entry is retained, a check needs no request.
+        self._oldest: ArchivedSegment | None = None
+
+    def is_due(self, now_ms: int) -> bool:
+        """Return True at each retention interval, and after a change of the settings."""
+        broker, pointer = self._context.broker, self._manifest.pointer
+        defaults = broker.cluster.retention
+        if pointer is None or not pointer.segment_count:
+            return False
+        if defaults.needs_inspection and not defaults.is_inspected:
+            return False
+        is_time = now_ms - self._applied_ms >= broker.config.retention_interval_ms
+        return is_time or self._applied != self._replica.log.config
+
+    async def run(self) -> None:
+        """Delete the expired records from the log."""
+        log, config = self._replica.log, self._replica.log.config
+        start_offset = await self._due_start(config)
+        if start_offset > log.start_offset:
+            await self._manifest.check()
+            if log.config != config:
+                return
+            await self._context.offsets.delete_in_isr(self._replica, start_offset)
+        self._applied, self._applied_ms = config, self._context.clock.monotonic_ms()
+
+    async def _due_start(self, config: LogConfig) -> int:
+        context, manifest, pointer = self._context, self._manifest, self._manifest.pointer
+        if pointer is None or (config.retention_ms is None and config.retention_bytes is None):
+            return 0
+        local_bytes = self._replica.log.retention.bytes_from(
+            pointer.end_offset, lasting_bytes(context.broker, self._replica)
+        )
+        limits = config, pointer.size_bytes + local_bytes, context.clock.wall_ms()
+        oldest = self._oldest
+        if (
+            oldest
+            and oldest.base_offset == pointer.start_offset
+            and not Expiry(*limits).add(oldest)
+        ):
+            return 0
+        manifests, folder = context.archive.manifests, manifest.folder
+        head = await manifests.head(folder, pointer)
+        self._oldest = await manifests.segment_at(folder, head, head.start_offset)
+        expiry = Expiry(*limits)
+        async for segment in manifest.segments(head):
+            if not expiry.add(segment):
+                break
+        return expiry.start_offset

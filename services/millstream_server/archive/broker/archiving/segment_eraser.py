@@ -1,0 +1,123 @@
+"""Removes the records of an erasure from the archive of a partition."""
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.archive.broker.archiving.led_manifest import LedManifest
+from millstream_server.archive.broker.archiving.set_aside import pinned_names, set_aside_pages
+from millstream_server.archive.broker.archiving.transfers import Transfers
+from millstream_server.archive.garbage import deletable, is_abandoned
+from millstream_server.archive.manifests.changes import Change
+from millstream_server.archive.manifests.format import ArchivedSegment, Head, encode
+from millstream_server.archive.manifests.names import BACKUP, INDEX, OUTLINE, PARQUET, Stem
+from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
+
+
+class Erasing:
+    """No other step of the partition may run meanwhile, or have uploads that await a commit."""
+
+    def __init__(self, manifest: LedManifest) -> None:
+        self._manifest = manifest
+        self._context = manifest.context
+        self._erased = self._set_aside = NO_OFFSETS
+        # The Parquet files that have none of these records, so that a later pass skips them.
+        self._clean_listed: set[str] = set()
+        self._clean_set_aside: set[str] = set()
+
+    async def run(self, erased: ErasedOffsets, only_set_aside: ErasedOffsets) -> bool:
+        """Rewrite the segments that have erased records, and delete all unused segments. Return
+        True if a segment was rewritten."""
+        set_aside = erased | only_set_aside if only_set_aside else erased
+        if (erased, set_aside) != (self._erased, self._set_aside):
+            self._erased = erased
+            self._set_aside = set_aside
+            self._clean_listed.clear()
+            self._clean_set_aside.clear()
+        is_found = False
+        if erased:
+            is_found |= await self._rewrite_listed()
+        if set_aside:
+            is_found |= await self._rewrite_set_aside()
+        await self._delete_unused()
+        return is_found
+
+    async def _rewrite_listed(self) -> bool:
+        manifest, runs, is_found = self._manifest, self._erased.runs, False
+        offsets = runs[0].start, max(run.end for run in runs)
+        async for segment in manifest.segments(await manifest.head(), *offsets):
+            head = await manifest.head()
+            new = await self._rewritten(head, segment, self._erased, self._clean_listed)
+            if new is not segment:
+                await manifest.change(head, Change(segments=(new,)))
+                is_found = True
+        return is_found
+
+    async def _rewrite_set_aside(self) -> bool:
+        manifest, is_found = self._manifest, False
+        head = await manifest.head()
+        rewritten = partial(
+            self._rewritten, head, erased=self._set_aside, clean=self._clean_set_aside
+        )
+        async for key, page in set_aside_pages(manifest, await manifest.check()):
+            segments = tuple([await rewritten(segment) for segment in page.segments])
+            if segments != page.segments:
+                await self._confirm_leadership()
+                await self._context.archive.store.put(key, encode(replace(page, segments=segments)))
+                is_found = True
+        return is_found
+
+    async def _rewritten(
+        self, head: Head | None, segment: ArchivedSegment, erased: ErasedOffsets, clean: set[str]
+    ) -> ArchivedSegment:
+        manifest = self._manifest
+        is_known = segment.parquet.name in clean
+        if not is_known and erased.overlaps(segment.base_offset, segment.end_offset):
+            segment = await Transfers(manifest).erase(segment, erased, manifest.new_stem(head))
+            clean.add(segment.parquet.name)
+        return segment
+
+    async def _delete_unused(self) -> None:
+        """A merged, trimmed or uncommitted segment may have the records too."""
+        context, manifest, folder = self._context, self._manifest, self._manifest.folder
+        names = await context.names_in(folder.path)
+        await self._confirm_leadership()  # So no successor has uploaded any of these objects.
+        used = await pinned_names(manifest, await manifest.check())
+        async for segment in manifest.segments(await manifest.head()):
+            used.update(segment.names)
+        if context.pins.has_older_copy(folder, manifest.pointer):
+            raise ServiceError(Reason.UNAVAILABLE, "a backup still reads the replaced segments")
+        unused = [name for name in names if name not in used and _has_records(name)]
+        pinned = await context.pins.among(folder, unused)
+        if keys := [folder.key(name) for name in unused if name not in pinned]:
+            await context.presences.check_erasure()
+            await context.delete(keys, at_once=True)
+
+    async def _confirm_leadership(self) -> None:
+        await self._context.broker.cluster.read_barrier()
+        self._manifest.check_led()
+
+
+async def abandoned_segments(manifest: LedManifest) -> list[str]:
+    """Return the keys of the Parquet files that await a sweep, such as those of a deleted set-aside
+    list. Raises ServiceError, StoreError and CorruptManifestError."""
+    context, folder = manifest.context, manifest.folder
+    head = await manifest.head()
+    if head is None:
+        return []
+    used = await pinned_names(manifest, await context.names_in(folder.published_path))
+    used.update(name for superseded in head.superseded for name in superseded.names)
+    async for segment in manifest.segments(head):
+        used.update(segment.names)
+    names = [
+        name
+        for name in await context.names_in(folder.path)
+        if name.endswith(PARQUET) and is_abandoned(name, used, head.sequence, manifest.leader_epoch)
+    ]
+    return list(map(folder.key, deletable(names, await context.pins.among(folder, names))))
+
+
+def _has_records(name: str) -> bool:
+    is_archived = Stem.parse(name) is not None and "/" not in name and BACKUP not in name
+    return is_archived and name.endswith((PARQUET, OUTLINE, INDEX))

@@ -1,0 +1,238 @@
+"""Decides when the continuous backup takes a point, finishes an erasure and collects garbage."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+import structlog
+
+from millstream.v1.monitoring_service_pb2 import RestorableTopic
+from millstream_metadata.metadata_version import BACKUP_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
+from millstream_server.archive.broker.archiving.context import ArchiverContext
+from millstream_server.archive.broker.archiving.presences import DeletionsSuspendedError
+from millstream_server.backup.broker.continuous.failures import reason_of
+from millstream_server.backup.broker.continuous.garbage_collector import Collector, purge
+from millstream_server.backup.broker.continuous.leaders import Leaders
+from millstream_server.backup.broker.continuous.next_point import NextPoint
+from millstream_server.backup.broker.continuous.published import (
+    check_new_start,
+    ensure_published,
+    explain_lost_point,
+)
+from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.rules.purging import erasures_to_purge
+from millstream_server.backup.broker.rules.schedule import RoundSchedule
+from millstream_server.backup.defects import defect_problem, first_defect
+from millstream_server.backup.rounds.round import Cuts
+from millstream_server.cluster.backup_calls import report_backup_erased
+from millstream_server.runtime.system.backoff import Backoff
+from millstream_server.runtime.text.quantities import counted
+
+_log = structlog.get_logger()
+# The delay before the first retry, which then doubles up to 16 s.
+_RETRY_MS = 250
+
+
+class Driver:
+    """Runs on every broker with an archive, but acts only on the one that maintains the archive.
+    If two brokers act at once, the commit of one fails."""
+
+    def __init__(self, context: ArchiverContext, cuts: Cuts, leaders: Leaders) -> None:
+        self._context = context
+        self._cluster = context.broker.cluster
+        self._clock = context.clock
+        self._cuts = cuts
+        self._leaders = leaders
+        self._progress = context.broker.backups
+        self._progress.run_now = self.run_now
+        self._interval_ms = context.config.backup_interval_ms
+        # The callers that wait for the next round, each for its failure or None.
+        self._requests: list[asyncio.Future[ServiceError | None]] = []
+        # The objects that the next round replaces. A failed repair must not fail later rounds.
+        self._lost_keys: list[str] = []
+        # The requests that allow their round to discard the records that logs have lost.
+        self._forcing: list[asyncio.Future[ServiceError | None]] = []
+        self._is_requested = asyncio.Event()
+        self._schedule = RoundSchedule(self._interval_ms, self._clock.monotonic_ms())
+        self._resign()
+
+    def _resign(self) -> None:
+        self._next: NextPoint | None = None
+        self._published: BackupCommit | None = None
+        self._rounds = Backoff(_RETRY_MS)
+        self._erasing = Backoff(_RETRY_MS)
+        self._collecting = Backoff(_RETRY_MS)
+        self._skipped = ""
+        self._defect = ""
+        self._lost_point = ""
+        self._progress.deleted_topics = ()
+
+    async def run_now(self, lost_keys: Sequence[str] = (), *, force: bool = False) -> None:
+        """Return once a point that was cut after this call is published. Raises ServiceError."""
+        driver_id = self._context.maintainer_id
+        if driver_id is None or driver_id == self._context.broker.node_id:
+            await self.request_round(lost_keys, force=force)
+        else:
+            await self._leaders.request_round(driver_id, lost_keys, force=force)
+
+    async def request_round(self, lost_keys: Sequence[str], *, force: bool) -> None:
+        """Like ``run_now``, but fail unless this broker drives the rounds."""
+        self._lost_keys += lost_keys
+        self._requests.append(request := asyncio.get_running_loop().create_future())
+        if force:
+            self._forcing.append(request)
+        self._is_requested.set()
+        if error := await request:
+            raise ServiceError(error.reason, f"the backup failed: {error.message}")
+
+    async def run(self) -> None:
+        """Work until the task is cancelled. A long scan for garbage does not delay the rounds."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._collect(), name="backup-collects-garbage")
+                while True:
+                    await self._pause()
+                    await self._step()
+        finally:
+            stopping = ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
+            self._respond(len(self._requests), stopping)
+
+    async def _pause(self) -> None:
+        pause_ms = min(self._context.interval_ms, self._interval_ms or self._context.interval_ms)
+        timer = self._context.broker.call_later(pause_ms / 1000, self._is_requested.set)
+        await self._is_requested.wait()
+        self._is_requested.clear()
+        timer.cancel()
+
+    @property
+    def _is_possible(self) -> bool:
+        image = self._cluster.image
+        return bool(image.archive.archive_id) and image.metadata_version >= BACKUP_VERSION
+
+    @property
+    def _is_driving(self) -> bool:
+        is_chosen = self._context.maintainer_id == self._context.broker.node_id
+        return is_chosen and self._is_possible and self._cluster.in_session()
+
+    async def _step(self) -> None:
+        self._observe()
+        count, now_ms = len(self._requests), self._clock.monotonic_ms()
+        if not self._is_driving:
+            self._resign()
+            self._respond(count, ServiceError(Reason.UNAVAILABLE, "no broker can drive it yet"))
+        elif count or now_ms >= self._rounds.retry_at_ms:
+            if count or self._is_round_due(now_ms):
+                self._respond(count, await self._attempt(self._rounds, self._take_point))
+            elif self._published != self._schedule.commit:
+                await self._attempt(self._rounds, self._publish)
+        if self._is_driving and now_ms >= self._erasing.retry_at_ms:
+            await self._attempt(self._erasing, self._finish_erasures)
+        self._report()
+
+    def _observe(self) -> None:
+        wall_ms, commit = self._clock.wall_ms(), self._cluster.image.backups.commit
+        if self._interval_ms and self._is_possible and self._progress.expected_since_ms is None:
+            self._progress.expected_since_ms = wall_ms
+        self._schedule.observe(commit, wall_ms=wall_ms, now_ms=self._clock.monotonic_ms())
+
+    def _is_round_due(self, now_ms: int) -> bool:
+        image = self._cluster.image
+        return self._schedule.is_due(
+            image.backups,
+            awaits_import=bool(self._progress.import_problem) and image.awaits_import,
+            wall_ms=self._clock.wall_ms(),
+            now_ms=now_ms,
+        )
+
+    def _respond(self, count: int, error: ServiceError | None) -> None:
+        for request in self._requests[:count]:
+            if not request.done():
+                request.set_result(error)
+        del self._requests[:count]
+        self._forcing = [request for request in self._forcing if not request.done()]
+
+    async def _attempt(
+        self, retry: Backoff, work: Callable[[], Awaitable[object]]
+    ) -> ServiceError | None:
+        """Return the failure, if any, after recording it."""
+        failure = None
+        try:
+            await work()
+        except DeletionsSuspendedError:  # ``Presences`` reports a copy of the cluster.
+            retry.fail("", self._clock.monotonic_ms())
+        except Exception as error:  # noqa: BLE001 - no failure may stop the backups for good
+            reason = reason_of(error)
+            if not retry.reason:
+                _log.warning("the continuous backup cannot be updated", reason=reason)
+            self._progress.failures += 1
+            retry.fail(reason, self._clock.monotonic_ms())
+            kind = error.reason if isinstance(error, ServiceError) else Reason.UNAVAILABLE
+            failure = ServiceError(kind, reason)
+        else:
+            retry.reset()
+        self._report()
+        return failure
+
+    def _report(self) -> None:
+        failure = self._rounds.reason or self._erasing.reason
+        self._progress.error = failure or self._lost_point or self._skipped or self._defect
+        self._progress.cleanup_error = self._collecting.reason
+
+    async def _take_point(self) -> None:
+        lost_keys, self._lost_keys = self._lost_keys, []
+        self._context.suspects.backup_keys.update(lost_keys)
+        force = any(not request.done() for request in self._forcing)
+        previous = await self._publish()
+        if self._next is None or not self._next.follows(previous):
+            if previous.is_lost:
+                if not force:
+                    await check_new_start(self._context, previous)
+                _log.warning("the continuous backup is lost, so all records are copied again")
+            self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
+        problems = (await self._next.take(lost_keys, force=force)).problems
+        self._next, self._skipped = None, ""
+        if problems:
+            (topic, number), problem = min(problems.items())
+            count = counted(len(problems), "partition")
+            self._skipped = f"the last round skipped {count}, such as {topic}:{number}: {problem}"
+        self._defect = await self._describe_defect(await self._publish())
+
+    async def _describe_defect(self, published: Published) -> str:
+        """A round does not read the objects that it keeps, so its success does not clear them."""
+        context = self._context
+        suspected = context.suspects.backup_keys
+        if not suspected or published.point is None:
+            return ""
+        defect = await first_defect(context.pins.loader, published.root, published.point, suspected)
+        return defect_problem(defect, context.archive.store.url) if defect else ""
+
+    async def _publish(self) -> Published:
+        published = await ensure_published(self._context)
+        self._published = published.image.backups.commit
+        self._lost_point = explain_lost_point(self._context, published) if published.is_lost else ""
+        self._progress.deleted_topics = [
+            RestorableTopic(
+                name=topic.name,
+                size_bytes=sum(backup.size_bytes for backup in topic.partitions),
+                expiry_ms=topic.deleted_ms + self._context.config.backup_retention_ms,
+            )
+            for topic in (published.point.topics if published.point else ())
+            if topic.deleted_ms is not None
+        ]
+        return published
+
+    async def _finish_erasures(self) -> None:
+        applied = erasures_to_purge(self._cluster.image.backups)
+        if applied:
+            self._next = None  # The purge may delete the objects of its failed attempts.
+            await purge(self._context, sorted({key for e in applied for key in e.topic_ids}))
+            await report_backup_erased(self._cluster, applied[-1].number)
+
+    async def _collect(self) -> None:
+        collector = Collector(self._context)
+        while True:
+            await asyncio.sleep(self._context.interval_ms / 1000)
+            # A failing round reports the cause that would also fail the scan.
+            if self._is_driving and not self._rounds.reason and collector.is_due():
+                await self._attempt(self._collecting, collector.run)

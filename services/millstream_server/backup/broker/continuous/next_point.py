@@ -1,0 +1,119 @@
+"""Takes and commits the successor of one point."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsRequest
+from millstream_server.archive.broker.archiving.context import ArchiverContext
+from millstream_server.backup.broker.continuous.leaders import Leaders, Results
+from millstream_server.backup.broker.continuous.published import ensure_published
+from millstream_server.backup.broker.rules.commits import (
+    Published,
+    changed_keys,
+    commit_of,
+    erasure_obstacle,
+    is_unpinned,
+)
+from millstream_server.backup.format.point import backups_by_key
+from millstream_server.backup.points import write_point
+from millstream_server.backup.rounds.checkpoints import Checkpoints
+from millstream_server.backup.rounds.cut import Cut
+from millstream_server.backup.rounds.round import CopyTask, Cuts, Round, RoundResult
+from millstream_server.cluster.backup_calls import commit_backup
+from millstream_server.storage.model.log_key import LogKey
+
+_ATTEMPTS = 3
+_CHANGED = "the backup has changed during this round"
+
+
+class _SupersededError(Exception):
+    """Another driver has committed the point. Unlike a ServiceError, this is not retried."""
+
+
+class NextPoint:
+    """A retry continues from the manifests of the failed attempts.
+
+    Until the commit, only the leader that wrote a manifest pins its objects in the archive. After
+    an election, a tiered partition is therefore copied again.
+    """
+
+    def __init__(
+        self, context: ArchiverContext, cuts: Cuts, leaders: Leaders, previous: Published
+    ) -> None:
+        self._context = context
+        self._cluster = context.broker.cluster
+        self._leaders = leaders
+        self._previous = previous
+        checkpoints = Checkpoints(
+            context.pins.loader, previous.root, None, previous.sequence + 1, context.random
+        )
+        self._round = Round(
+            cuts,
+            self._copy,
+            previous.point,
+            sequence=previous.sequence + 1,
+            retention_ms=context.config.backup_retention_ms,
+            checkpoints=None if previous.sequence else checkpoints,  # Later rounds are short.
+        )
+        self._committed = backups_by_key(previous.point)
+        self._force = False
+        # The leader epoch at the start of each partition's last successful copy.
+        self._epochs: dict[LogKey, int | None] = {}
+
+    def follows(self, published: Published) -> bool:
+        """Return True if this is the successor of a point."""
+        return self._previous.has_same_point(published)
+
+    async def take(self, lost_keys: Sequence[str], *, force: bool) -> RoundResult:
+        """Run the round, and commit its point. With ``force``, the point lacks the records that the
+        logs have lost. Raises StoreError and ServiceError."""
+        self._force = force
+        context, root = self._context, self._previous.root
+        for _ in range(_ATTEMPTS):
+            try:
+                result = await self._round.run(lost_keys)
+            except _SupersededError:
+                raise ServiceError(Reason.UNAVAILABLE, _CHANGED) from None
+            obstacle = erasure_obstacle(self._cluster.image, result)
+            if obstacle:
+                raise ServiceError(Reason.UNAVAILABLE, obstacle)
+            ref = await write_point(context.archive.store, root, result.point, context.random)
+            changed = changed_keys(self._previous, result)
+            published = await ensure_published(context)
+            if not self.follows(published):
+                raise ServiceError(Reason.UNAVAILABLE, _CHANGED)
+            if not any(self._is_unpinned(published.image, key) for key in changed):
+                await commit_backup(self._cluster, commit_of(self._previous, result, ref))
+                return result
+        raise ServiceError(Reason.UNAVAILABLE, "the leaders of tiered partitions keep changing")
+
+    async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> Results:
+        image = self._cluster.image
+        if (commit := image.backups.commit) and commit.sequence > self._previous.sequence:
+            raise _SupersededError
+        common = CopyPartitionsRequest(
+            archive_id=self._previous.image.archive.archive_id,
+            cut_id=cut.cut_id,
+            cut_ms=cut.cut_ms,
+            sequence=self._previous.sequence + 1,
+            retention_ms=self._context.config.backup_retention_ms,
+        )
+        tasks = [self._prepared(image, task) for task in tasks]
+        results = await self._leaders.copy(common, tasks)
+        for task in tasks:
+            if task.leader_id is not None and not isinstance(results[task.key], str):
+                state = image.partition(*task.key)
+                is_led = state and state.leader_id == task.leader_id
+                self._epochs[task.key] = state.leader_epoch if state and is_led else None
+        return results
+
+    def _prepared(self, image: Image, task: CopyTask) -> CopyTask:
+        if self._is_unpinned(image, task.key):
+            task = replace(task, previous=self._committed.get(task.key), checkpointed=None)
+        return replace(task, force=self._force)
+
+    def _is_unpinned(self, image: Image, key: LogKey) -> bool:
+        return is_unpinned(self._previous.image, image, key, self._epochs.get(key))

@@ -1,0 +1,69 @@
+"""`ContinuousBackupService`. A broker without an archive imports no other module of the package."""
+
+from typing import TYPE_CHECKING
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
+from millstream_server.backup.broker.cuts.servicer import BackupServicer
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+
+if TYPE_CHECKING:
+    from millstream_server.archive.broker.archiving.context import ArchiverContext
+    from millstream_server.backup.broker.continuous.driver import Driver
+
+
+class ContinuousBackupServicer:
+    """Rejects all calls until it is attached to an archive."""
+
+    def __init__(self, node_id: int, cuts: BackupServicer, peers: Peers) -> None:
+        self._node_id = node_id
+        self._cuts = cuts
+        self._peers = peers
+        self._is_attached = False
+
+    def attach(self, context: "ArchiverContext") -> "Driver":
+        """Return the driver, which the caller must run."""
+        from millstream_server.backup.broker.continuous.copying import Copying
+        from millstream_server.backup.broker.continuous.driver import Driver
+        from millstream_server.backup.broker.continuous.leaders import Leaders
+
+        self._copying = Copying(context, self._cuts.captures)
+        leaders = Leaders(context.broker, self._peers, self._copying)
+        self._driver = Driver(context, self._cuts.cutter, leaders)
+        self._is_attached = True
+        return self._driver
+
+    async def copy(
+        self, request: pb.CopyPartitionsRequest, caller: Caller
+    ) -> pb.CopyPartitionsResponse:
+        """Copy partitions that this broker leads."""
+        self._check_attached()
+        return await self._copying.copy(request)
+
+    async def run_round(
+        self, request: pb.RunBackupRoundRequest, caller: Caller
+    ) -> pb.RunBackupRoundResponse:
+        """Run a round for another broker."""
+        self._check_attached()
+        await self._driver.request_round(request.lost_keys, force=request.force)
+        return pb.RunBackupRoundResponse()
+
+    def _check_attached(self) -> None:
+        if not self._is_attached:
+            message = f"broker {self._node_id} has no archive: set archive.url, and restart it"
+            raise ServiceError(Reason.INVALID_CONFIG, message)
+
+
+CONTINUOUS_BACKUP_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["ContinuousBackupService"],
+    Row("CopyPartitions", ContinuousBackupServicer.copy, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row(
+        "RunBackupRound",
+        ContinuousBackupServicer.run_round,
+        Operation.CLUSTER_ACTION,
+        always(CLUSTER),
+    ),
+)

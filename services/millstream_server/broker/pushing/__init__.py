@@ -1,0 +1,1 @@
+"""Pushes records to consumers and followers, within the credit that they grant."""

@@ -1,0 +1,1 @@
+"""The settings, threads, disk, caches and counters that all replicas of a broker share."""

@@ -1,0 +1,1 @@
+"""The state machine of a replica: leadership, the ISR and acknowledgements. No I/O."""

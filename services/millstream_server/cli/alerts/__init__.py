@@ -1,1 +1,0 @@
-"""The options, files and output of ``millstream alert``."""

@@ -1,0 +1,1 @@
+"""``millstream alert``: its commands, options, files and output."""

@@ -1,0 +1,280 @@
+"""``millstream alert``: the commands for single rules."""
+
+from dataclasses import replace
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.commands.alerts import options, reports
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
+from millstream_server.cli.invocation.names import (
+    complete_alert,
+    complete_destination,
+    complete_topic,
+)
+from millstream_server.cli.invocation.properties import parse_assignments
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.logs.arguments import Query, Topics, query_of, time_of, topics_of
+from millstream_server.cli.logs.rendering.local_time import describe_time
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
+
+_TEST_TIMEOUT_S = 600
+
+
+def create(
+    invocation: Invocation,
+    name: options.Name,
+    topics: Topics,
+    query: Query = None,
+    above: options.Above = None,
+    silence: options.Silence = False,
+    new_pattern: options.NewPattern = False,
+    within: options.Within = None,
+    statistic: options.Statistic = None,
+    by: options.By = None,
+    baseline: options.Baseline = None,
+    to: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--to",
+            metavar="DESTINATIONS",
+            help="Notify these destinations, separated by commas.",
+            autocompletion=complete_destination,
+        ),
+    ] = None,
+    webhook: options.Webhook = None,
+    slack: options.Slack = None,
+    alertmanager: options.Alertmanager = None,
+    labels: Annotated[
+        list[str] | None,
+        typer.Option("--label", metavar="KEY=VALUE", help="Add a label, such as `severity=page`."),
+    ] = None,
+    description: Annotated[
+        str, typer.Option("--description", metavar="TEXT", help="A text for the notifications.")
+    ] = "",
+    replaces: Annotated[
+        bool, typer.Option("--replace", help="Replace the rule if it exists.")
+    ] = False,
+) -> None:
+    """Create an alert rule.
+
+    The rule searches with your permissions. Only an administrator may pass a URL, which creates or
+    reuses a destination. Other users name a destination with `--to`. For example:
+
+        millstream alert create errors @logs level=error --above 10 --slack URL
+        millstream alert create slow @logs --stats 'p95(ms)' --above 500
+        millstream alert create quiet @logs --silence --by service --to oncall
+        millstream alert create new-errors @logs --new-pattern --to oncall
+    """
+    from millstream import AlertRule, PermissionDeniedError
+
+    _check_name_is_first(name)
+    condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    if "kind" not in condition:
+        raise UsageError(options.NO_CONDITION)
+    if any("://" in destination for destination in to or ()):
+        raise UsageError("--to takes names; pass a URL with --webhook, --slack or --alertmanager")
+    rule = AlertRule(
+        name,
+        topics_of(topics),
+        query_of(query),
+        destinations=options.split(to or ()),
+        labels=parse_assignments(labels or (), "--label"),
+        description=description,
+        **condition,
+    )
+    destinations = options.destinations_of("", webhook, slack, alertmanager)
+    with invocation.admin() as admin:
+        try:
+            changes = admin.apply_alerts(
+                [rule], destinations, create_only=not replaces, validate_only=invocation.dry_run
+            )
+        except PermissionDeniedError:
+            if destinations:
+                invocation.output.warn(
+                    "Only an administrator may pass a URL. Other users pass --to with a name\n"
+                    "from `millstream alert destination list`."
+                )
+            raise
+    reports.show_changes(invocation, changes)
+
+
+def list_alerts(invocation: Invocation) -> None:
+    """List the alert rules and their states.
+
+    A rule is `ok`, `firing`, `failing` if it cannot be evaluated, or `unknown` if no broker has
+    evaluated it or it seems to have a mistake, such as a misspelt field.
+    """
+    with invocation.admin() as admin:
+        reports.show_alerts(invocation.output, admin.list_alerts())
+
+
+def describe(invocation: Invocation, name: options.Name) -> None:
+    """Show a rule, its state, and the groups that are firing."""
+    with invocation.admin() as admin:
+        reports.show_alert(invocation.output, admin.describe_alert(name))
+
+
+def backtest(
+    invocation: Invocation,
+    name: options.Name,
+    topics: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="TOPICS",
+            help="The topics of a rule that is not stored.",
+            autocompletion=complete_topic,
+        ),
+    ] = None,
+    query: Query = None,
+    above: options.Above = None,
+    silence: options.Silence = False,
+    new_pattern: options.NewPattern = False,
+    within: options.Within = None,
+    statistic: options.Statistic = None,
+    by: options.By = None,
+    baseline: options.Baseline = None,
+    since: Annotated[
+        str,
+        typer.Option("--since", metavar="TIME", help="Test from this time on, instead of one day."),
+    ] = "",
+    until: Annotated[
+        str, typer.Option("--until", metavar="TIME", help="Test only before this time.")
+    ] = "",
+) -> None:
+    """Show when a rule would have fired, and notify nobody.
+
+    With only a name, the command tests the stored rule, and options override its condition. With
+    topics, it tests a rule before you create it. For example:
+
+        millstream alert test errors --since 7d
+        millstream alert test errors --above 50
+        millstream alert test draft @logs 'status>=500' --above 10
+    """
+    from millstream import AlertRule
+
+    _check_name_is_first(name)
+    condition = options.condition_of(above, silence, new_pattern, within, statistic, by, baseline)
+    since_ms, until_ms = time_of("--since", since, now_ms()), time_of("--until", until, now_ms())
+    rule: AlertRule | str = name
+    if topics is not None:
+        if "kind" not in condition:
+            raise UsageError(options.NO_CONDITION)
+        rule = AlertRule(name, topics_of(topics), query_of(query), **condition)
+    # A test may scan many lines, and responds only at its end.
+    is_default = invocation.timeout_s == DEFAULT_TIMEOUT_S
+    timeout_s = _TEST_TIMEOUT_S if is_default else invocation.timeout_s
+    settings = {"request.timeout.ms": f"{timeout_s * 1000:.0f}", **invocation.settings}
+    with replace(invocation, properties=settings).admin() as admin:
+        if topics is None and condition:
+            stored = admin.describe_alert(name).rule
+            if condition.get("kind", stored.kind) != stored.kind:
+                stored = replace(stored, statistic="", baseline_ms=None)
+            rule = replace(stored, **condition)
+        result = admin.test_alert(rule, since=since_ms, until=until_ms, timeout=timeout_s)
+    reports.show_backtest(invocation.output, result)
+
+
+def mute(
+    invocation: Invocation,
+    name: options.Name,
+    duration: Annotated[
+        str, typer.Option("--for", metavar="DURATION", help="How long the rule is muted.")
+    ] = "1h",
+    reason: Annotated[
+        str, typer.Option("--reason", metavar="TEXT", help="A note for other people.")
+    ] = "",
+) -> None:
+    """Suppress the notifications of a rule for a time.
+
+    The rule is still evaluated, and its events still appear in the history.
+    """
+    duration_ms = options.duration_ms("--for", duration)
+    with invocation.admin() as admin:
+        if invocation.dry_run:
+            admin.describe_alert(name)
+            invocation.output.note(f"would mute rule {name} for {duration}")
+            return
+        until_ms = admin.mute_alert(name, duration_ms, reason=reason)
+    invocation.output.note(f"rule {name} is muted until {describe_time(until_ms)}")
+    invocation.output.show({"name": name, "mutedUntilMs": until_ms})
+
+
+def unmute(invocation: Invocation, name: options.Name) -> None:
+    """Let a muted rule notify again."""
+    with invocation.admin() as admin:
+        if invocation.dry_run:
+            admin.describe_alert(name)
+            invocation.output.note(f"would unmute rule {name}")
+            return
+        admin.unmute_alert(name)
+    invocation.output.note(f"rule {name} is not muted")
+    invocation.output.show({"name": name, "mutedUntilMs": None})
+
+
+def adopt(
+    invocation: Invocation,
+    names: Annotated[
+        list[str], typer.Argument(metavar="NAME", help="The rules.", autocompletion=complete_alert)
+    ],
+) -> None:
+    """Become the owner of rules, as an administrator.
+
+    Use it after their owner was deleted, or after you have turned on security. The rules then
+    search with your permissions, so their destinations may receive lines from more topics.
+    """
+    with invocation.admin() as admin:
+        rules = [admin.describe_alert(name).rule for name in dict.fromkeys(names)]
+        changes = admin.apply_alerts(rules, take_ownership=True, validate_only=invocation.dry_run)
+    reports.show_changes(invocation, changes)
+
+
+def delete(invocation: Invocation, name: options.Name) -> None:
+    """Delete a rule.
+
+    Its history and its destinations remain.
+    """
+    with invocation.admin() as admin:
+        admin.describe_alert(name)
+        if invocation.dry_run:
+            invocation.output.note(f"would delete rule {name}")
+            return
+        invocation.confirm(f"Delete the alert rule {name}?")
+        admin.delete_alert(name)
+    invocation.output.note(f"rule {name} deleted")
+    invocation.output.show({"name": name})
+
+
+def history(
+    invocation: Invocation,
+    name: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="NAME", help="List only the events of this rule.", autocompletion=complete_alert
+        ),
+    ] = None,
+    since: Annotated[
+        str, typer.Option("--since", metavar="TIME", help="List the events from this time on.")
+    ] = "",
+    last: Annotated[
+        int,
+        typer.Option(
+            "-n", "--last", metavar="N", help="List the newest N events.", min=1, max=10_000
+        ),
+    ] = 100,
+) -> None:
+    """List when rules fired, resolved and failed, oldest first."""
+    since_ms = time_of("--since", since, now_ms())
+    with invocation.admin() as admin:
+        events = admin.list_alert_history(name or "", since=since_ms, limit=last)
+        if name and not events:  # A misspelt name must not look like a rule that never fired.
+            admin.describe_alert(name)
+    reports.show_events(invocation.output, events[::-1])
+    if len(events) == last:
+        invocation.output.note("there may be older events: raise --last to list them")
+
+
+def _check_name_is_first(name: str) -> None:
+    if name == LOG_TOPICS or is_pattern(name):
+        raise UsageError("the first argument is a name for the rule, and the topics follow it")

@@ -1,0 +1,88 @@
+"""``millstream alert destination``: list, create, test, delete."""
+
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.commands.alerts import options, reports
+from millstream_server.cli.invocation.failures import CommandError, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.names import complete_destination
+from millstream_server.cli.invocation.output import Column, Table
+
+_Name = Annotated[
+    str,
+    typer.Argument(
+        metavar="NAME", help="The name of the destination.", autocompletion=complete_destination
+    ),
+]
+_COLUMNS = (Column("name", "name"), Column("kind", "kind"), Column("rules", "rules"))
+
+
+def list_destinations(invocation: Invocation) -> None:
+    """List the destinations, without their URLs."""
+    with invocation.admin() as admin:
+        rules = [alert.rule for alert in admin.list_alerts()]
+        rows = [
+            {
+                "name": destination.name,
+                "kind": destination.kind,
+                "rules": [rule.name for rule in rules if destination.name in rule.destinations],
+            }
+            for destination in admin.list_alert_destinations()
+        ]
+    empty = "No destinations. `millstream alert destination create` creates one."
+    # A table wraps its cells at spaces.
+    spaced = [row | {"rules": ", ".join(row["rules"])} for row in rows]
+    invocation.output.show(rows, Table(_COLUMNS, spaced, empty=empty))
+
+
+def create(
+    invocation: Invocation,
+    name: _Name,
+    webhook: options.Webhook = None,
+    slack: options.Slack = None,
+    alertmanager: options.Alertmanager = None,
+    replaces: Annotated[
+        bool, typer.Option("--replace", help="Replace the destination if it exists.")
+    ] = False,
+) -> None:
+    """Create a destination, as an administrator.
+
+    The rules of all users can notify it. Its URL may contain `USER:PASSWORD@`, and cannot be shown
+    again. For example:
+
+        millstream alert destination create oncall --slack @slack.url
+    """
+    destinations = options.destinations_of(name, webhook, slack, alertmanager)
+    if len(destinations) != 1:
+        raise UsageError("pass exactly one URL, with --webhook, --slack or --alertmanager")
+    with invocation.admin() as admin:
+        changes = admin.apply_alerts(
+            destinations=destinations, create_only=not replaces, validate_only=invocation.dry_run
+        )
+    reports.show_changes(invocation, changes)
+
+
+def send_test(invocation: Invocation, name: _Name) -> None:
+    """Send a test notification, as an administrator."""
+    if invocation.dry_run:
+        invocation.output.note(f"would send a test notification to {name}")
+        return
+    with invocation.admin() as admin:
+        if problem := admin.test_alert_destination(name):
+            raise CommandError(f"the test notification to {name} failed: {problem}")
+    invocation.output.note(f"destination {name} accepted the test notification")
+    invocation.output.show({"name": name})
+
+
+def delete(invocation: Invocation, name: _Name) -> None:
+    """Delete a destination that no rule uses, as an administrator."""
+    if invocation.dry_run:
+        invocation.output.note(f"would delete destination {name}")
+        return
+    with invocation.admin() as admin:
+        invocation.confirm(f"Delete the destination {name}?")
+        admin.delete_alert_destination(name)
+    invocation.output.note(f"destination {name} deleted")
+    invocation.output.show({"name": name})

@@ -1,0 +1,1 @@
+"""``millstream backup`` and ``millstream restore``."""

@@ -1,0 +1,1 @@
+"""``millstream cluster apply``, which brings a cluster to the state that a file declares."""

@@ -1,0 +1,156 @@
+"""``millstream cluster apply``: applies the topics, users, ACLs and alerts of a file."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from millstream_server.cli.commands.alerts.reports import note_changes
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.security import acl_output
+from millstream_server.cli.security.resources import USER_PREFIX
+from millstream_server.cli.security.users import (
+    check_password_name,
+    obtain_password,
+    warn_if_unknown,
+)
+
+if TYPE_CHECKING:
+    from millstream import Acl, Admin
+
+_PAUSE_S = 2.0
+
+T = TypeVar("T")
+
+
+def apply(
+    invocation: Invocation,
+    path: Annotated[str, typer.Argument(metavar="FILE", help="A YAML or JSON file.")],
+) -> None:
+    """Create and update the topics, users, ACLs and alerts of a file.
+
+    You can run the command repeatedly. It removes no topic, setting, user or ACL that the file
+    omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal, it
+    asks before a lower retention deletes records. For example:
+
+        topics:
+        - name: otlp-logs
+          partitions: 6
+          settings:
+            retention.ms: 2592000000
+        users:
+        - name: shipper
+          passwordFile: shipper.password
+        acls:
+        - user: shipper
+          operations: [write]
+          topics: [otlp-logs]
+
+    A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
+    `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
+    to the file.
+
+    The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
+    deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
+    """
+    from millstream_server.cli.commands.declarative.apply_file import parse_declaration
+    from millstream_server.cli.commands.declarative.apply_topics import apply_topics, plan_topics
+
+    file = Path(path).absolute()
+    declaration = parse_declaration(file.read_bytes(), path)
+    acls = list(dict.fromkeys(acl for entry in declaration.acls for acl in entry.expanded()))
+    passwords = {}
+    for user in declaration.users:
+        check_password_name(user.name)
+        passwords[user.name] = obtain_password(str(file.parent / user.password_file), False)
+    alerts = declaration.alerts
+    rules, destinations = alerts.resolved(file.parent)
+    has_alerts = bool(rules or destinations or alerts.prune)
+    deadline_s = time.monotonic() + invocation.timeout_s
+    with invocation.admin() as admin:
+        changes = _when_ready(
+            invocation, deadline_s, lambda: plan_topics(admin, declaration.topics)
+        )
+        apply_alerts = partial(
+            admin.apply_alerts,
+            rules,
+            destinations,
+            source=alerts.source_at(file),
+            prune=alerts.prune,
+            take_ownership=alerts.adopt,
+        )
+        if has_alerts:
+            _when_ready(invocation, deadline_s, lambda: apply_alerts(validate_only=True))
+        apply_topics(invocation, admin, changes)
+        # A new user must not be able to log in before its deny ACLs exist.
+        if acls or passwords:
+            users = list(passwords)
+            _when_ready(invocation, deadline_s, lambda: _apply_acls(invocation, admin, acls, users))
+            _when_ready(
+                invocation, deadline_s, lambda: _apply_passwords(invocation, admin, passwords)
+            )
+        for principal in sorted({acl.principal for acl in acls}):
+            name = principal.removeprefix(USER_PREFIX)
+            if principal.startswith(USER_PREFIX) and name not in passwords:
+                warn_if_unknown(invocation.output, admin, name)
+        if has_alerts:
+            note_changes(invocation, apply_alerts(validate_only=invocation.dry_run))
+
+
+def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
+    """Retry a step while the cluster is starting, and print each reason once."""
+    from millstream import MillstreamError
+    from millstream_server.cli.commands.declarative.apply_topics import MissingBrokersError
+
+    reason = ""
+    while True:
+        try:
+            return step()
+        except (MillstreamError, MissingBrokersError) as error:
+            # A new cluster returns UNSUPPORTED until its metadata version is raised.
+            is_starting = isinstance(error, MissingBrokersError) or error.code == "UNSUPPORTED"
+            if not is_starting or time.monotonic() > deadline_s:
+                raise
+            if error.message != reason:
+                reason = error.message
+                invocation.output.note(f"waiting for the cluster: {reason}")
+        time.sleep(_PAUSE_S)
+
+
+def _apply_acls(
+    invocation: Invocation, admin: "Admin", acls: Sequence["Acl"], users: Sequence[str]
+) -> None:
+    output = invocation.output
+    principals = {acl.principal for acl in acls} | {USER_PREFIX + name for name in users}
+    existing = [acl for acl in admin.list_acls() if acl.principal in principals]
+    if missing := [acl for acl in acls if acl not in existing]:
+        if not invocation.dry_run:
+            admin.create_acls(missing)
+        verb = "would add" if invocation.dry_run else "added"
+        output.note(f"{verb} these ACLs:{acl_output.acl_lines(missing)}")
+    if undeclared := [acl for acl in existing if acl not in acls]:
+        output.note(
+            "warning: these ACLs are not declared, and apply until you run `millstream acl delete`:"
+            f"{acl_output.acl_lines(undeclared)}"
+        )
+    acl_output.warn_of_mistakes(output, acls)
+    acl_output.warn_if_unenforced(output, admin.describe_caller().authorization_mode)
+
+
+def _apply_passwords(invocation: Invocation, admin: "Admin", passwords: Mapping[str, str]) -> None:
+    if invocation.dry_run:
+        existing = {user.name for user in admin.list_users()}
+        for name in passwords:
+            state = "exists; a dry run cannot check whether its password would change"
+            invocation.output.note(
+                f"user {name} {state if name in existing else 'could be created'}"
+            )
+        return
+    for name, password in passwords.items():
+        if admin.alter_user(name, password=password):
+            invocation.output.note(f"user {name} created")
+        else:
+            invocation.output.note(f"user {name} has the declared password")

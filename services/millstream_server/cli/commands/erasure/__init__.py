@@ -1,0 +1,1 @@
+"""``millstream erase``: its commands, calls and output."""

@@ -1,0 +1,1 @@
+"""``millstream group`` and ``millstream transaction``."""

@@ -1,0 +1,1 @@
+"""The commands that collect and search log lines."""

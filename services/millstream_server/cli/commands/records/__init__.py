@@ -1,0 +1,1 @@
+"""``millstream produce`` and ``millstream consume``."""

@@ -1,0 +1,1 @@
+"""The commands for users, tokens, ACLs, quotas and certificates."""

@@ -1,1 +1,0 @@
-"""The calls and the output of ``millstream erase``."""

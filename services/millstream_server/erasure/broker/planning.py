@@ -1,0 +1,177 @@
+"""Scans the cluster for the records that an erasure would remove."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_metadata.metadata_version import check_backups_allowed
+from millstream_metadata.topics.topic_config import settings
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
+from millstream_server.erasure.broker.alert_copies import find_alert_copies
+from millstream_server.erasure.broker.context import ErasingContext
+from millstream_server.erasure.broker.ledger import Ledger
+from millstream_server.erasure.broker.matches import check_run_count
+from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
+from millstream_server.erasure.rules.plans import (
+    add_matches,
+    backup_warnings,
+    check_request,
+    check_set_aside_support,
+    unscanned_topics,
+    without_dropped,
+)
+from millstream_server.erasure.rules.selection import Target, select_targets
+from millstream_server.erasure.wire import run_count
+from millstream_server.runtime.rpc.access import Access
+
+_CONCURRENT_SCANS = 4
+# A scan may cover years of archived records. It stops early if its caller or its broker does.
+_SCAN_S = 86_400.0
+
+
+class Plan:
+    """The query of an erasure and its matches. A plan exists only in one broker's memory."""
+
+    def __init__(
+        self, context: ErasingContext, ledger: Ledger, wanted: pb.PlanErasureRequest
+    ) -> None:
+        """Raises ServiceError if the request is invalid."""
+        self._context = context
+        self._ledger = ledger
+        #: After ``scan``, its topics are the names of the targets.
+        self.wanted = wanted
+        self.summary = pb.ErasurePlan(
+            plan_id=context.random.randbytes(16),
+            warnings=check_request(wanted),
+            further_record_count=0,
+        )
+        #: The matches in the alert topics.
+        self.alert_copies = broker_pb.FindAlertCopiesResponse()
+        self.progress = pb.PlanErasureResponse()
+        self.records = pb.ErasedRecords()
+        self.topic_ids: list[bytes] = []
+        self._run_count = 0
+
+    async def scan(self, access: Access) -> None:
+        """Find all matches. Raises ServiceError if any partition cannot be scanned completely."""
+        context = self._context
+        await context.routing.refresh()
+        check_backups_allowed(context.image.metadata_version)
+        candidates, log_topics = (
+            await self._candidates(),
+            context.replicas.context.config.log_topics,
+        )
+        targets, warnings = select_targets(
+            self.wanted.topics, candidates, context.image, log_topics, access
+        )
+        self.summary.warnings.extend(warnings)
+        self.topic_ids = [target.topic_id for target in targets]
+        entries = set(self.wanted.topics)
+        self.wanted.topics[:] = sorted({target.name for target in targets})
+        self.summary.record_counts.update(dict.fromkeys(self.wanted.topics, 0))
+        self.progress.partitions_total = sum(len(target.partitions) for target in targets)
+        remaining = ((target, number) for target in targets for number in target.partitions)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(_CONCURRENT_SCANS):
+                    tasks.create_task(self._scan_each(remaining))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+        unscanned = without_dropped(self.records, await self._earlier_unscanned())
+        self.summary.unscanned_topics.extend(
+            unscanned_topics(unscanned, targets, entries, context.image)
+        )
+        await self._find_other_copies()
+        unrecorded_url = await unrecorded_backup_url(context.replicas.context)
+        self.summary.warnings.extend(backup_warnings(self.summary, context.image, unrecorded_url))
+
+    async def _earlier_unscanned(self) -> list[pb.UnscannedRange]:
+        topic_ids = {each.topic_id for each in self.records.unscanned}
+        ranges: list[pb.UnscannedRange] = []
+        for number, erasure in self._context.image.backups.erasures.items():
+            if not topic_ids.isdisjoint(erasure.topic_ids):
+                ranges += (await self._ledger.records(number)).unscanned
+        return ranges
+
+    async def _candidates(self) -> list[Target]:
+        broker = self._context.replicas.context
+        point, image = await committed_point(broker), self._context.image
+        existing = [
+            Target(
+                topic.name,
+                topic.topic_id,
+                range(len(topic.partitions)),
+                is_compacted=settings(topic.configs, broker.config.topic_defaults).cleanup_compact,
+            )
+            for topic in image.topics.values()
+            if not topic.internal
+        ]
+        deleted: dict[bytes, tuple[str, Sequence[int]]] = {
+            bytes.fromhex(topic.topic_id): (
+                topic.name,
+                [each.partition for each in topic.partitions],
+            )
+            for topic in (point.topics if point else ())
+        }
+        for former in image.backups.former_topics:
+            deleted[former.topic_id] = former.name, range(former.partition_count)
+        return existing + [
+            Target(name, topic_id, partitions, is_deleted=True)
+            for topic_id, (name, partitions) in deleted.items()
+            if topic_id not in image.topics
+        ]
+
+    async def _scan_each(self, remaining: Iterator[tuple[Target, int]]) -> None:
+        for target, partition in remaining:
+            found = await self._scan_partition(target, partition)
+            self._run_count += run_count(found.records)
+            check_run_count(self._run_count)
+            self.records.MergeFrom(found.records)
+            add_matches(self.summary, target.name, found, anywhere=self.wanted.anywhere)
+            self.progress.partitions_done += 1
+
+    async def _scan_partition(
+        self, target: Target, partition: int
+    ) -> broker_pb.FindMatchesResponse:
+        context = self._context
+        request = broker_pb.FindMatchesRequest(
+            wanted=self.wanted,
+            topic_id=target.topic_id,
+            partition=partition,
+            is_deleted=target.is_deleted,
+        )
+        request.wanted.topics[:] = [target.name]
+        try:
+            found: broker_pb.FindMatchesResponse = await (
+                context.serve("FindMatches", request)
+                if target.is_deleted
+                else context.call_leader(target.name, partition, "FindMatches", request, _SCAN_S)
+            )
+        except ServiceError as error:
+            message = f"cannot scan {target.name}-{partition}, so nothing was erased"
+            raise ServiceError(
+                error.reason, f"{message}: {error.message}", indeterminate=False
+            ) from None
+        return found
+
+    async def _find_other_copies(self) -> None:
+        summary = self.summary
+        brokers = await self._context.describe_brokers(self.topic_ids)
+        check_set_aside_support(self.records, brokers.values())
+        for node_id, broker in brokers.items():
+            if broker is None:
+                summary.warnings.append(
+                    f"broker {node_id} is down; when it returns, it erases the records and deletes "
+                    "any set-aside folders of these topics"
+                )
+            for path in broker.set_aside_folders if broker else ():
+                summary.set_aside_folders.add(node_id=node_id, path=path)
+        request = broker_pb.FindAlertCopiesRequest(wanted=self.wanted)
+        self.alert_copies = copies = await find_alert_copies(self._context, request)
+        summary.alert_count = copies.count
+        summary.warnings.extend(
+            f"alerts keep a value of the field {name} that matches only a part of the query; "
+            "if that value must go too, erase again with only that part"
+            for name in sorted(set(copies.similar_fields))
+        )

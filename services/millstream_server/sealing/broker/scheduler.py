@@ -1,0 +1,320 @@
+"""Seals the logs of a broker, one rewrite at a time.
+
+One task watches the logs without I/O, so the backlog is measured even while a rewrite hangs.
+Another task plans and runs the work that the first has found. The append path knows nothing of
+either, so producers never wait for a backlog.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+
+import structlog
+
+from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import is_in_isr
+from millstream_server.broker.resources.jobs import run_job
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.sealing.broker.rewriting import Rewriting
+from millstream_server.sealing.broker.rules import (
+    QUIET_MS_PARTS,
+    RewriteBackoffs,
+    RewriteQueue,
+    Tail,
+    free_bytes_min,
+)
+from millstream_server.storage.log.log_sealer import Backlog, SealPlan
+from millstream_server.storage.model.errors import (
+    DiskFullError,
+    LogChangedError,
+    LogGoneError,
+    StorageError,
+)
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy
+
+_log = structlog.get_logger()
+_INTERVAL_MS_MAX = 1_000
+# One pass checks this many idle logs for changes, so its cost does not grow with their number. It
+# also inspects some unchanged ones, in which a merge or a refresh may have become due.
+_CHECKED_PER_PASS = 1_000
+_UNCHANGED_PER_PASS = 100
+# The number of logs after which a pass lets other tasks run.
+_LOGS_PER_STEP = 250
+_NOT_TRIMMED = "deleted records are still on disk"
+
+
+class _Watched:
+    """The scheduler's state of one replica."""
+
+    __slots__ = (
+        "failures",
+        "idle_at",
+        "planned_start",
+        "replica",
+        "retry_free_bytes",
+        "seen_offset",
+        "settled_offset",
+        "tail",
+    )
+
+    def __init__(self, replica: Replica) -> None:
+        self.replica = replica
+        self.tail = Tail()
+        self.failures = RewriteBackoffs()
+        # After a lack of disk space, the free space from which the failures are outdated.
+        self.retry_free_bytes: int | None = None
+        # The last stable offset in the latest pass, and in the one before. Only records below the
+        # latter are sealed, so that consumers that keep up never need a worker.
+        self.seen_offset = self.settled_offset = 0
+        # The log start offset at the last plan.
+        self.planned_start = 0
+        # The log start and end offsets, if the log had no work at its last inspection.
+        self.idle_at: tuple[int, int] | None = None
+
+
+class Sealing:
+    """Schedules the rolls and rewrites. It runs on the event loop."""
+
+    def __init__(self, replicas: Replicas, thread: Executor) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._thread = thread
+        self.rewriting = Rewriting(replicas.context, thread)
+        self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
+        self._watched: dict[LogKey, _Watched] = {}
+        self._to_plan: dict[LogKey, None] = {}
+        self._to_roll: dict[LogKey, None] = {}
+        self._to_rewrite = RewriteQueue()
+        self._found_work = asyncio.Event()
+        # The logs of the latest pass, and the replicas that the current round has yet to check.
+        self._inspected: list[_Watched] = []
+        self._round: list[Replica] = []
+        self._rounds = 0
+
+    # Finding work
+
+    async def watch(self) -> None:
+        """Inspect the logs periodically until the task is cancelled."""
+        context = self._context
+        while True:
+            await asyncio.sleep(self._interval_ms / 1000)
+            if context.cluster.image.metadata_version >= SEALING_VERSION:
+                await self._inspect_all()
+
+    async def _inspect_all(self) -> None:
+        clock = self._context.clock
+        size_bytes, age_ms, failure, wall_ms = 0, 0, "", clock.wall_ms()
+        # The backlog of a replica that catches up says nothing about the speed of sealing.
+        in_sync: dict[LogKey, int] = {}
+        for count, watched in enumerate(self._due_for_inspection(), start=1):
+            unsealed_bytes, appended_ms = self._inspect(watched)
+            size_bytes += unsealed_bytes
+            if unsealed_bytes and is_in_isr(self._context, watched.replica):
+                in_sync[watched.replica.log.key] = unsealed_bytes
+            if appended_ms is not None:
+                age_ms = max(age_ms, wall_ms - appended_ms)
+            reason = watched.failures.persistent_reason
+            if not failure or reason.startswith(_NOT_TRIMMED):
+                failure = reason
+            if not count % _LOGS_PER_STEP:
+                await asyncio.sleep(0)
+        self._context.lasting_backlog.update(in_sync, clock.monotonic_ms())
+        self._context.seal_backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
+        if self._to_plan or self._to_roll:
+            self._found_work.set()
+
+    def _due_for_inspection(self) -> list[_Watched]:
+        """Return the busy logs, and some of the others, which take turns."""
+        by_key = self._replicas.by_key
+        if not self._round:
+            self._round = list(by_key.values())
+            self._rounds += 1
+            self._watched = {key: known for key, known in self._watched.items() if key in by_key}
+        some, self._round = self._round[:_CHECKED_PER_PASS], self._round[_CHECKED_PER_PASS:]
+        turns = 1 + len(some) // _UNCHANGED_PER_PASS
+        due = {watched: None for watched in self._inspected if watched.idle_at is None}
+        for number, replica in enumerate(some, start=self._rounds):
+            log = replica.log
+            if replica.settings.sealing or log.sealer.has_sealed:
+                watched = self._watched.get(log.key)
+                if watched is None or watched.replica is not replica:
+                    watched = self._watched[log.key] = _Watched(replica)
+                has_changed = watched.idle_at != (log.start_offset, log.written_end_offset)
+                if has_changed or not number % turns:
+                    due[watched] = None
+        self._inspected = list(filter(self._is_current, due))
+        return self._inspected
+
+    def _is_current(self, watched: _Watched) -> bool:
+        log = watched.replica.log
+        return log.failure is None and self._replicas.by_key.get(log.key) is watched.replica
+
+    def _inspect(self, watched: _Watched) -> tuple[int, int | None]:
+        """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
+        replica, log = watched.replica, watched.replica.log
+        if watched.retry_free_bytes and self._context.disk.free_bytes >= watched.retry_free_bytes:
+            watched.failures, watched.retry_free_bytes = RewriteBackoffs(), None
+        # The writer thread may advance these during the inspection.
+        offsets = log.start_offset, log.written_end_offset
+        watched.settled_offset = watched.seen_offset
+        watched.seen_offset = replica.last_stable_offset
+        may_have_work = log.sealer.may_have_work(
+            self._policy(watched), self._context.clock.wall_ms(), watched.settled_offset
+        )
+        if (may_have_work or watched.failures) and self._could_be_more_urgent(watched):
+            self._to_plan[log.key] = None
+        unsealed_bytes, appended_ms = 0, None
+        if replica.settings.sealing:
+            backlog = log.sealer.backlog()
+            unsealed_bytes = backlog.rolled_bytes + backlog.active_bytes
+            appended_ms = backlog.oldest_append_ms
+            if self._should_roll(watched, backlog):
+                self._to_roll[log.key] = None
+        is_busy = may_have_work or unsealed_bytes or watched.settled_offset != watched.seen_offset
+        watched.idle_at = None if is_busy or watched.failures else offsets
+        return unsealed_bytes, appended_ms
+
+    def _could_be_more_urgent(self, watched: _Watched) -> bool:
+        """Return False if a new plan would not advance the log in the queue."""
+        log = watched.replica.log
+        queued = self._to_rewrite.kind_of(log.key)
+        if queued is None or log.start_offset != watched.planned_start:
+            return True
+        return queued > RewriteKind.SEAL and log.sealer.backlog().rolled_bytes > 0
+
+    def _should_roll(self, watched: _Watched, backlog: Backlog) -> bool:
+        """While rolled segments wait, the active one grows, so a backlog yields large files. But a
+        roll also advances the recovery point, which may be all that they wait for."""
+        config, now_ms = self._context.config, self._context.clock.monotonic_ms()
+        log = watched.replica.log
+        base_offset = log.segments.active.base_offset
+        watched.tail.observe(base_offset, backlog.active_bytes, now_ms)
+        return (
+            (not backlog.rolled_bytes or log.recovery_point < base_offset)
+            and watched.tail.is_due(config.seal_bytes, config.seal_ms, now_ms)
+            and not watched.failures.delays(RewriteKind.SEAL, now_ms)
+        )
+
+    def _policy(self, watched: _Watched) -> SealPolicy:
+        """Leave out the rewrites that cannot run now, so that they do not hide the others."""
+        config, disk = self._context.config, self._context.disk
+        now_ms = self._context.clock.monotonic_ms()
+        spare_bytes = disk.free_bytes - free_bytes_min(RewriteKind.MERGE, disk.reserve_bytes)
+        has_space = spare_bytes >= 2 * disk.reserve_bytes
+        # A larger file could not be trimmed on a full disk. A disk of unknown size has no reserve.
+        merged_bytes_max = disk.reserve_bytes or config.disk_reserve_bytes
+        merges = has_space and not watched.failures.delays(RewriteKind.MERGE, now_ms)
+        return SealPolicy(
+            seals=watched.replica.settings.sealing,
+            small_bytes=config.seal_bytes,
+            file_bytes=config.seal_file_bytes if has_space else config.seal_bytes,
+            disk_bytes=merged_bytes_max if merges else 0,
+            quiet_ms=config.seal_ms // QUIET_MS_PARTS,
+            parser_version=PARSER_VERSION,
+        )
+
+    # Doing the work
+
+    async def work(self) -> None:
+        """Roll and rewrite segments until the task is cancelled."""
+        while True:
+            await self._found_work.wait()
+            self._found_work.clear()
+            while self._to_plan or self._to_roll or self._to_rewrite:
+                keys, self._to_plan = self._to_plan, {}
+                for key in keys:
+                    await self._enqueue(key)
+                if self._to_roll:
+                    key = next(iter(self._to_roll))
+                    await self._roll(key)
+                    del self._to_roll[key]
+                if self._to_rewrite:
+                    await self._rewrite(self._to_rewrite.take())
+
+    def _find(self, key: LogKey) -> _Watched | None:
+        watched = self._watched.get(key)
+        return watched if watched and self._is_current(watched) and watched.replica.online else None
+
+    async def _enqueue(self, key: LogKey) -> None:
+        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+            # A log completes a large merge before it seals more, so such a merge is urgent too.
+            has_backlog = watched.replica.log.sealer.backlog().rolled_bytes > 0
+            self._to_rewrite.put(
+                key, min(plan.kind, RewriteKind.SEAL) if has_backlog else plan.kind
+            )
+
+    async def _plan(self, watched: _Watched) -> SealPlan | None:
+        """Return the rewrite of a log that may run now."""
+        replica, clock = watched.replica, self._context.clock
+        now_ms = clock.monotonic_ms()
+        watched.planned_start = replica.log.start_offset
+        # Sealing applies markers, but a backup must not see those that follow its cut.
+        end_offset = min(
+            watched.settled_offset, replica.last_stable_offset, *replica.captures.values()
+        )
+        job = partial(replica.log.sealer.plan, self._policy(watched), clock.wall_ms(), end_offset)
+        with self._reporting_failure(watched, RewriteKind.SEAL):
+            if plan := await run_job(self._thread, job):
+                return None if watched.failures.delays(plan.kind, now_ms) else plan
+            if replica.log.key not in self._to_roll:
+                watched.failures.clear_due(now_ms)
+        return None
+
+    async def _roll(self, key: LogKey) -> None:
+        if watched := self._find(key):
+            with self._reporting_failure(watched, RewriteKind.SEAL):
+                await self.rewriting.roll(watched.replica.log)
+
+    async def _rewrite(self, key: LogKey) -> None:
+        # The log may have changed while it waited, so it needs a new plan.
+        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+            if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
+                now_ms = self._context.clock.monotonic_ms()
+                self._context.lasting_backlog.note_unsealing(key, now_ms)
+            with self._reporting_failure(watched, plan.kind):
+                if await self.rewriting.rewrite(watched.replica.log, plan):
+                    self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
+                    watched.failures.clear(plan.kind)
+                    self._to_plan[key] = None
+                    if watched.replica.log.config.retention_bytes is not None:
+                        self._context.directory.retention_due.add(key)
+
+    @contextmanager
+    def _reporting_failure(self, watched: _Watched, kind: RewriteKind) -> Iterator[None]:
+        try:
+            yield
+        except (LogGoneError, LogChangedError):
+            pass  # The next pass plans again.
+        except Exception as error:  # noqa: BLE001 - one log must not stop the sealing of the others
+            if not watched.failures.delays(kind, self._context.clock.monotonic_ms()):
+                self._note_failure(watched, kind, error)
+            # A rewrite that did not fit on the disk is no reason to reject appends.
+            if isinstance(error, StorageError) and not isinstance(error, DiskFullError):
+                watched.replica.note_failure(error)
+
+    def _note_failure(self, watched: _Watched, kind: RewriteKind, error: Exception) -> None:
+        context, state = self._context, watched.replica.state
+        context.counters.seal_failures += 1
+        cause = error.message if isinstance(error, ServiceError) else "see the broker's log"
+        if isinstance(error, ServiceError | StorageError) and error.reason is Reason.DISK_FULL:
+            watched.retry_free_bytes = context.disk.free_bytes + context.disk.reserve_bytes // 4
+        effect = _NOT_TRIMMED if kind is RewriteKind.TRIM else "sealing is stuck"
+        reason = f"{effect}, because a job to {kind.name.lower()} segments keeps failing: {cause}"
+        delay_ms = watched.failures.add(
+            kind, reason, self._interval_ms, context.clock.monotonic_ms()
+        )
+        is_expected = isinstance(error, ServiceError | StorageError | OSError)
+        (_log.warning if is_expected else _log.exception)(
+            "a sealing job failed and will be retried",
+            topic=state.topic,
+            partition=state.number,
+            kind=kind.name.lower(),
+            reason=str(error),
+            delay_ms=delay_ms,
+        )

@@ -1,0 +1,179 @@
+"""Converts columns of cells to the Arrow arrays that a sealed file stores, and back.
+
+Each field has a typed column. One more column has a JSON object with the notes of each row, by
+field, or null if the row has none.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.sealing.columns.cells import Cell
+from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.notes import (
+    IRREGULAR_NOTE,
+    NO_NOTE,
+    Note,
+    Value,
+    joined_cell,
+    spelled,
+    split_cell,
+)
+from millstream_server.sealing.columns.schema import NOTES, Column
+from millstream_server.sealing.columns.table import Cells, FieldTable, Floats, Integers, group_rows
+
+_TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
+# Further cells of a field in a row group become irregular, so that notes do not store ids.
+_NOTES_MAX = 256
+_decode_notes = msgspec.json.Decoder(dict[str, Note]).decode
+
+
+def arrow_fields(columns: Sequence[Column]) -> list[pa.Field]:
+    """Return the part of a file's schema that stores these columns."""
+    fields = [pa.field(column.name, _TYPES[column.kind]) for column in columns]
+    return [*fields, pa.field(NOTES, pa.string())] if columns else []
+
+
+def stored_names(columns: Sequence[Column]) -> list[str]:
+    """Return the names of the arrays that ``from_arrow`` needs."""
+    return [*(column.name for column in columns), NOTES] if columns else []
+
+
+def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
+    """Return an array for each of the ``arrow_fields``."""
+    arrays, noted = [], {}
+    for column in columns:
+        codes, distinct = table.columns[column.field]
+        values: list[Value] = [None] * len(distinct)
+        note_codes, notes = np.zeros(len(distinct), np.intp), {NO_NOTE: 0}
+        for code in np.flatnonzero(np.bincount(codes)).tolist():
+            values[code], note = split_cell(distinct[code], column.kind)
+            if note is not NO_NOTE:
+                note = note if note in notes or len(notes) < _NOTES_MAX else IRREGULAR_NOTE
+                note_codes[code] = notes.setdefault(note, len(notes))
+        arrays.append(pa.array(values, _TYPES[column.kind]).take(codes))
+        if len(notes) > 1:
+            noted[column.field] = note_codes.take(codes), list(notes)
+    return [*arrays, _notes_array(table.row_count, noted)] if columns else []
+
+
+def from_arrow(
+    columns: Sequence[Column], stored: pa.Table, as_numbers: Collection[str] = ()
+) -> FieldTable:
+    """Return the cells of any of a file's columns. The fields ``as_numbers`` may use
+    ``FieldTable.numbers``, which saves spelling each distinct number."""
+    if not columns:
+        return FieldTable(stored.num_rows, {})
+    row_notes, texts = _dictionary(stored[NOTES])
+    objects = [_decode_notes(text) if isinstance(text, str) else {} for text in texts]
+    cells, numbers = {}, {}
+    for column in columns:
+        note_codes, notes = _numbered([each.get(column.field, NO_NOTE) for each in objects])
+        distinct: list[Cell]
+        if column.field in as_numbers and (doubles := _doubles(stored[column.name])) is not None:
+            numbers[column.field], cells[column.field] = (
+                doubles,
+                Cells(np.zeros(len(doubles), np.uint8), [None]),
+            )
+            if notes != [NO_NOTE]:
+                note_codes = note_codes.take(row_notes)
+                is_replaced = np.array([note.irregular or note.text is not None for note in notes])
+                doubles[is_replaced.take(note_codes)] = np.nan
+                distinct = [None, *(joined_cell(None, note) for note in notes)]
+                cells[column.field] = Cells((note_codes + 1) * np.isnan(doubles), distinct)
+            continue
+        codes, values = _dictionary(stored[column.name])
+        if notes == [NO_NOTE]:
+            distinct = list(map(spelled, values))
+        else:
+            note_codes = note_codes.take(row_notes)
+            groups, rows = group_rows(len(codes), [codes, note_codes])
+            pairs = zip(codes[rows].tolist(), note_codes[rows].tolist(), strict=True)
+            distinct = [joined_cell(values[value], notes[note]) for value, note in pairs]
+            codes = groups
+        cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
+    return FieldTable(stored.num_rows, cells, numbers)
+
+
+def converted(
+    old: Sequence[Column], stored: pa.Table, new: Sequence[Column], lines: Callable[[], Lines]
+) -> list[pa.Array]:
+    """Return the arrays of a row group for other columns. Its lines are parsed only for the fields
+    that had no column of the same type."""
+    if list(old) == list(new):
+        return [stored[field.name].cast(field.type).combine_chunks() for field in arrow_fields(new)]
+    kinds = {column.field: column.kind for column in new}
+    kept = [column for column in old if kinds.get(column.field) == column.kind]
+    cells = dict(from_arrow(kept, stored).columns)
+    row_count = stored.num_rows
+    if missing := [field for field in kinds if field not in cells]:
+        row_count, added, _ = extract(missing, lines())
+        cells |= added
+    return to_arrow(new, FieldTable(row_count, cells))
+
+
+def _numbered(notes: Sequence[Note]) -> tuple[Integers, list[Note]]:
+    codes: dict[Note, int] = {}
+    return np.array([codes.setdefault(note, len(codes)) for note in notes]), list(codes)
+
+
+def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]]) -> pa.Array:
+    groups, rows = group_rows(row_count, [codes for codes, _ in noted.values()])
+    objects: list[dict[str, Note]] = [{} for _ in rows]
+    for field, (codes, notes) in noted.items():
+        for members, code in zip(objects, codes[rows].tolist(), strict=True):
+            if notes[code] is not NO_NOTE:
+                members[field] = notes[code]
+    texts = [msgspec.json.encode(members) if members else None for members in objects]
+    return pa.array(texts, pa.string()).take(groups)
+
+
+def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
+    """Return a code for each row, and the value of each code. Arrow's own functions for this would
+    import modules that delay a worker's first search by 0.1 s or more."""
+    codes, start = np.zeros(len(chunks), np.int32), 0
+    known: dict[Value, int] = {None: 0}
+    for chunk in chunks.chunks:
+        if chunk.null_count < len(chunk):
+            rows = _valid_rows(chunk)
+            indexes, values = _chunk_dictionary(chunk, rows)
+            own = np.array([known.setdefault(value, len(known)) for value in values], np.int32)
+            codes[start : start + len(chunk)][rows] = own.take(indexes)
+        start += len(chunk)
+    return codes, list(known)
+
+
+def _doubles(chunks: pa.ChunkedArray) -> Floats | None:
+    """Return a column with NaN for null, or None if doubles may not hold its values exactly."""
+    if chunks.type not in (pa.int64(), pa.float64()):
+        return None
+    kind = np.int64 if chunks.type == pa.int64() else np.float64
+    doubles, start = np.full(len(chunks), np.nan), 0
+    for chunk in chunks.chunks:
+        if chunk.null_count < len(chunk):
+            rows = _valid_rows(chunk)
+            numbers = np.frombuffer(chunk.buffers()[1], kind, chunk.offset + len(chunk))
+            doubles[start : start + len(chunk)][rows] = numbers[chunk.offset :][rows]
+        start += len(chunk)
+    return None if (np.abs(doubles) >= 2**53).any() else doubles
+
+
+def _valid_rows(array: pa.Array) -> Integers | slice:
+    if not array.null_count:
+        return slice(None)
+    bits = np.unpackbits(np.frombuffer(array.buffers()[0], np.uint8), bitorder="little")
+    return np.flatnonzero(bits[array.offset : array.offset + len(array)].view(bool))
+
+
+def _chunk_dictionary(array: pa.Array, rows: Integers | slice) -> tuple[Integers, list[Value]]:
+    if array.type == pa.string():
+        array = array.dictionary_encode()
+    data = array.buffers()[1]
+    numbers = np.frombuffer(data, f"i{array.type.byte_width}", array.offset + len(array))
+    numbers = numbers[array.offset :][rows]
+    if pa.types.is_dictionary(array.type):
+        return numbers, array.dictionary.to_pylist()
+    groups, examples = group_rows(len(numbers), [numbers])
+    return groups, numbers[examples].view(float if array.type == pa.float64() else int).tolist()

@@ -1,0 +1,96 @@
+"""Chooses the fields that get a column: the frequent ones that are numbers or have few values.
+
+Ids, times and messages get none, because a column would store them a second time.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Collection
+from itertools import filterfalse
+
+import numpy as np
+
+from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.sealing.columns.cells import IRREGULAR, as_readings
+from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.notes import kind_of
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS, Column, Kind, columns_for
+from millstream_server.sealing.columns.table import Cells
+
+_NAME_SAMPLE_LINES = 128
+_VALUE_SAMPLE_LINES = 1024
+_CANDIDATES_MAX = 64
+_NAME_LENGTH_MAX = 64
+_SHARE_OF_LINES_MIN = 0.05
+_SHARE_OF_NUMBERS_MIN = 0.9
+# A field has few values if each occurs this often in the sample, on average. The lines of one
+# request share their ids, so an id must be more frequent, as that of a tenant is.
+_LINES_PER_VALUE_MIN = 5
+_LINES_PER_ID_MIN = 25
+_ID_NAME = re.compile(r"(?:(?:^|[-_.])(?i:id|uuid|port)|[a-z]I[dD])$")
+# Numbers that are mostly larger than this are times or ids.
+_QUANTITY_MAX = 1e9
+_CORE_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
+_NO_CANDIDATES = {*STANDARD_FIELDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
+_GOLDEN_RATIO = (5**0.5 - 1) / 2
+
+
+def choose_columns(lines: Lines, reserved: Collection[str]) -> list[Column]:
+    """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
+    candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
+    table = extract(candidates, _sample(lines, _VALUE_SAMPLE_LINES))
+    values = {field: _value_counts(cells) for field, cells in table.columns.items()}
+    kinds: dict[str, Kind] = {}
+    # Senders add many constant fields, which must not displace those that tell lines apart.
+    for field in sorted(values, key=lambda field: (len(values[field]) < 2, -values[field].total())):
+        is_frequent = values[field].total() >= _SHARE_OF_LINES_MIN * table.row_count
+        if is_frequent and (kind := _kind(field, values[field])):
+            kinds[field] = kind
+    return columns_for(kinds, reserved)
+
+
+def _sample(lines: Lines, size: int) -> Lines:
+    """Return evenly spread lines. A fixed step would miss most kinds of lines in a periodic log."""
+    values, headers = lines
+    if len(values) <= size:
+        return lines
+    rows = sorted({int(step * _GOLDEN_RATIO % 1 * len(values)) for step in range(size)})
+    return Lines([values[row] for row in rows], headers and [headers[row] for row in rows])
+
+
+def _frequent_names(lines: Lines) -> list[str]:
+    counts: Counter[str] = Counter()
+    for line in map(lines.line, filterfalse(lines.is_huge, range(len(lines.values)))):
+        names = line.names()
+        for layer in line.layers:
+            names.discard(layer.inner_key)
+            for key in layer.lifted_keys:
+                names = {name for name in names if name.partition(".")[0] != key}
+        counts.update({_CORE_NAMES.get(name, name) for name in names} - _NO_CANDIDATES)
+    usable = [name for name in counts if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable()]
+    return sorted(usable, key=lambda name: (-counts[name], name))[:_CANDIDATES_MAX]
+
+
+def _value_counts(cells: Cells) -> Counter[str]:
+    counts: Counter[str] = Counter()
+    for cell, count in zip(cells.distinct, np.bincount(cells.codes).tolist(), strict=False):
+        if cell is not IRREGULAR:
+            readings = as_readings(cell)
+            if readings.exists and readings.value is not None:
+                counts[readings.value] += count
+    return counts
+
+
+def _kind(field: str, values: Counter[str]) -> Kind | None:
+    """Return the type of a field's column, or None if it should have none."""
+    total, is_id = values.total(), _ID_NAME.search(field)
+    has_few = total >= len(values) * (_LINES_PER_ID_MIN if is_id else _LINES_PER_VALUE_MIN)
+    if is_id and not has_few:
+        return None
+    numbers = {text: kind for text in values if (kind := kind_of(text)) != "text"}
+    if sum(values[text] for text in numbers) < _SHARE_OF_NUMBERS_MIN * total:
+        return "text" if has_few else None
+    large = sum(values[text] for text in numbers if abs(float(text)) > _QUANTITY_MAX)
+    if not has_few and large >= _SHARE_OF_NUMBERS_MIN * total:
+        return None
+    return "float" if "float" in numbers.values() else "integer"

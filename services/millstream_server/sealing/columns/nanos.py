@@ -1,0 +1,89 @@
+"""The nanoseconds of many lines."""
+
+import re
+from collections.abc import Sequence
+
+import numpy as np
+import stringzilla
+from numpy.typing import NDArray
+
+from millstream_server.logs.line.fine_time import NANOS_PER_MS, finer_digits, nanos_of
+from millstream_server.logs.line.formats.times import parse_time_ns
+from millstream_server.logs.line.line_time import TIME_KEYS
+from millstream_server.logs.line.streams import Headers, pushed_nanos
+from millstream_server.sealing.columns.shapes.objects import Objects
+from millstream_server.sealing.columns.table import Integers
+
+_ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
+# The usual notation of a time in JSON, with zeros for its digits.
+_NOTATION = re.compile(rb"0000-00-00T00:00:00\.(0{1,9})(?:Z|[-+]00:00)\n")
+# The position of the minutes, and the nanoseconds that each character from there on stands for.
+_MINUTES_AT = len("0000-00-00T00:")
+_WEIGHTS_NS = np.array([600e9, 60e9, 0, 10e9, 1e9, 0, *10 ** np.arange(8, -1, -1)], np.int64)
+# These times fit into 64 bits. They exclude the start of 1970, which the parser ignores.
+_TIMES_NS = range(10**18, 9 * 10**18)
+_UNKNOWN = -1
+
+
+class NanosColumn:
+    """Computes ``nanos_of`` for each record. Times that are already decoded save most calls."""
+
+    def __init__(self, values: Sequence[bytes | None], timestamps_ms: NDArray[np.int64]) -> None:
+        self._values = values
+        self._timestamps_ms = timestamps_ms
+        self._nanos = np.full(len(values), _UNKNOWN, np.int32)
+
+    def add(self, rows: Integers, objects: Objects) -> None:
+        """Take the times of some rows that are plain JSON."""
+        key = next((key for key in TIME_KEYS if key in objects.keys), None)
+        if key is not None and (times_ns := _uniform_times_ns(objects.values(key))) is not None:
+            times_ms, nanos = np.divmod(times_ns, NANOS_PER_MS)
+            is_known = (nanos == 0) | (times_ms == self._timestamps_ms[rows])
+            self._nanos[rows] = np.where(is_known, nanos, _UNKNOWN)
+
+    def finish(self) -> NDArray[np.int32]:
+        """Return the column."""
+        values, timestamps_ms, nanos = self._values, self._timestamps_ms, self._nanos
+        rows = np.flatnonzero(nanos)
+        patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
+        found = map(re.Pattern.search, patterns, [values[row] or b"" for row in rows.tolist()])
+        nanos[rows] *= np.fromiter(map(bool, found), bool, len(rows))
+        rows = np.flatnonzero(nanos == _UNKNOWN)
+        unknown = map(values.__getitem__, rows.tolist())
+        nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
+        return nanos
+
+
+def with_pushed_nanos(nanos: Integers, headers: Sequence[Headers] | None) -> NDArray[np.int32]:
+    """Return ``record_nanos`` for each record, given ``nanos_of``."""
+    if not headers:
+        return nanos.astype(np.int32)
+    pushed = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, headers)])
+    return np.where(pushed == _UNKNOWN, nanos, pushed).astype(np.int32)
+
+
+def _uniform_times_ns(times: list[str]) -> Integers | None:
+    """Parse times, if all are valid and have the same usual notation. The parser reads one time of
+    each hour and zone, and the others follow from their digits."""
+    try:
+        joined = "\n".join([*times, ""]).encode()
+    except TypeError:
+        return None
+    zeroed, width = stringzilla.translate(joined, _ZERO_DIGITS), len(joined) // len(times)
+    notation = _NOTATION.fullmatch(zeroed, 0, width)
+    if not notation or zeroed != notation[0] * len(times):
+        return None
+    characters = np.frombuffer(joined, np.uint8).reshape(-1, width) - np.uint8(ord("0"))
+    digits = characters[:, _MINUTES_AT : notation.end(1)]
+    if digits[:, [0, 3]].max() > 5:  # The minutes or the seconds are above 59.
+        return None
+    within_hour_ns: Integers = digits @ _WEIGHTS_NS[: digits.shape[1]]
+    digits[:] = 0
+    hours = characters.view(f"S{width}").ravel()
+    firsts = np.flatnonzero(np.append(True, hours[1:] != hours[:-1]))
+    firsts_ns = [parse_time_ns(times[first]) or 0 for first in firsts.tolist()]
+    if not all(time_ns in _TIMES_NS for time_ns in firsts_ns):
+        return None
+    hours_ns = np.array(firsts_ns) - within_hour_ns[firsts]
+    within_hour_ns += np.repeat(hours_ns, np.diff(firsts, append=len(times)))
+    return within_hour_ns

@@ -1,0 +1,89 @@
+"""Divides a cell into a value of its column's type, and a *note* that has the rest.
+
+Most cells need no note. A note does not repeat the value, so that many rows have the same note.
+"""
+
+import re
+
+import msgspec
+
+from millstream_server.sealing.columns.cells import IRREGULAR, Cell, Readings, as_cell, as_readings
+from millstream_server.sealing.columns.schema import Kind
+
+Value = str | int | float | None
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
+_FLOAT = re.compile(r"-?(?:0|[1-9][0-9]{0,17})(?:\.([0-9]{1,30}))?(?:[eE][-+]?[0-9]{1,2})?")
+
+
+class Note(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The differences between a cell and its stored value."""
+
+    irregular: bool = False
+    #: The cell's value, if the stored value does not give its spelling.
+    text: str | None = None
+    #: The number of decimals, if they end with a zero.
+    decimals: int | None = None
+    #: Other texts that queries compare.
+    also: tuple[str, ...] = ()
+    #: The line does not spell the value, as with the level of an HTTP status.
+    derived: bool = False
+    #: The result of ``field=*``, if it does not follow from having a value.
+    exists: bool | None = None
+
+
+NO_NOTE = Note()
+IRREGULAR_NOTE = Note(irregular=True)
+
+
+def kind_of(text: str) -> Kind:
+    """Return the narrowest type of column for a value."""
+    return "integer" if _INTEGER.fullmatch(text) else "float" if _FLOAT.fullmatch(text) else "text"
+
+
+def split_cell(cell: Cell, kind: Kind) -> tuple[Value, Note]:
+    """Return the stored form of a cell."""
+    if isinstance(cell, str):
+        if kind == "integer":
+            return (int(cell), NO_NOTE) if _INTEGER.fullmatch(cell) else (None, Note(text=cell))
+        return (cell, NO_NOTE) if kind == "text" else _split_float(cell)
+    if cell is None:
+        return None, NO_NOTE
+    if cell is IRREGULAR:
+        return None, IRREGULAR_NOTE
+    has_value = cell.value is not None
+    # JSON's null is the text "null" for queries, but is a null for SQL.
+    is_null = cell.value == "null" and not cell.exists
+    value, note = (None, Note(text="null")) if is_null else split_cell(cell.value, kind)
+    return value, msgspec.structs.replace(
+        note,
+        also=tuple(text for text in cell.texts if text != cell.value),
+        derived=has_value and cell.value not in cell.texts,
+        exists=None if cell.exists == has_value else cell.exists,
+    )
+
+
+def joined_cell(value: Value, note: Note) -> Cell:
+    """Reverse ``split_cell``."""
+    if note.irregular:
+        return IRREGULAR
+    plain = as_readings(spelled(value, note.decimals) if note.text is None else note.text)
+    texts = note.also if note.derived else tuple(sorted(plain.texts + note.also))
+    exists = plain.exists if note.exists is None else note.exists
+    return as_cell(Readings(plain.value, texts, exists))
+
+
+def spelled(value: Value, decimals: int | None = None) -> str | None:
+    """Return the text of a stored value."""
+    if isinstance(value, float):
+        return repr(value).removesuffix(".0") if decimals is None else f"{value:.{decimals}f}"
+    return None if value is None else str(value)
+
+
+def _split_float(text: str) -> tuple[Value, Note]:
+    if not (found := _FLOAT.fullmatch(text)):
+        return None, Note(text=text)
+    number = float(text) or 0.0  # A dictionary may not keep -0.0 and 0.0 apart.
+    if spelled(number) == text:
+        return number, NO_NOTE
+    decimals = len(found[1] or "")
+    return number, Note(decimals=decimals) if spelled(number, decimals) == text else Note(text=text)

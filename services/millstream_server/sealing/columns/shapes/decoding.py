@@ -1,0 +1,131 @@
+"""Decodes many JSON objects, with the same results as ``parse_object``."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from itertools import chain, compress, count
+from operator import not_
+from typing import Any
+
+import msgspec
+import numpy as np
+import stringzilla
+from numpy.typing import NDArray
+
+from millstream_server.logs.line.fields import Fields
+from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
+from millstream_server.sealing.columns.shapes.objects import Objects
+
+_SAMPLE_LINES = 64
+_STRUCT_KEYS_MAX = 64
+# If more than one in this many lines has other keys than the sample, dicts are faster after all.
+_LINES_PER_MISFIT_MIN = 32
+_decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
+
+
+def decode_objects(
+    values: Sequence[bytes], keys: set[str] | None, *, as_dicts: bool = False
+) -> tuple[Objects, NDArray[np.intp]]:
+    """Return the objects whose members with these keys, or else with any key, are certainly right.
+    Also returns the indexes of their lines."""
+    objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
+    objects, indexes = objects.without(failed), np.delete(np.arange(len(values)), list(failed))
+    if failed:
+        values = list(map(values.__getitem__, indexes.tolist()))
+    wrong = set(_inexact(values, objects, keys))
+    return objects.without(wrong), np.delete(indexes, list(wrong))
+
+
+def _as_dicts(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
+    dicts: list[Fields] = []
+    with suppress(ValueError, RecursionError):  # This is faster, but stops at a line of text.
+        dicts += map(_decode_dict, values)
+    dicts += map(_dict_in, values[len(dicts) :])
+    return Objects(dicts), set(compress(count(), map(not_, dicts)))
+
+
+def _dict_in(value: bytes) -> Fields:
+    try:
+        return _decode_dict(value) if value[:1] == b"{" else {}
+    except (ValueError, RecursionError):
+        return {}
+
+
+def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
+    """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
+    Returns None if too many lines do not fit."""
+    sample = map(_dict_in, values[:: len(values) // _SAMPLE_LINES | 1])
+    keys = tuple(dict.fromkeys(chain.from_iterable(sample)))
+    if not 0 < len(keys) <= _STRUCT_KEYS_MAX:
+        return None
+    try:
+        decode, attributes = _struct_decoder(keys)
+    except ValueError:  # msgspec rejects names that need escapes.
+        return None
+    structs: list[Any] = []
+    failed, remaining = set[int](), map(decode, values)
+    while len(structs) < len(values):
+        try:
+            structs += remaining
+        except (ValueError, RecursionError):
+            failed.add(len(structs))
+            structs.append(decode(b"{}"))
+            if len(failed) * _LINES_PER_MISFIT_MIN > len(values):
+                return None
+    return Objects(structs, attributes), failed
+
+
+@lru_cache(maxsize=64)
+def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict[str, str]]:
+    attributes = {key: f"member{index}" for index, key in enumerate(keys)}
+    members = [
+        (attribute, Any, msgspec.field(default=msgspec.UNSET, name=key))
+        for key, attribute in attributes.items()
+    ]
+    struct = msgspec.defstruct("Members", members, forbid_unknown_fields=True, gc=False)
+    return msgspec.json.Decoder(struct, float_hook=Number).decode, attributes
+
+
+def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -> Iterator[int]:
+    """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
+    as a missing colon."""
+    data, objects = b"".join(values), decoded.objects
+    has_disguises = _has_disguises(data)
+    if keys is not None and not has_disguises and _occur_once(keys & decoded.keys, decoded, data):
+        return
+    try:
+        if has_disguises or _colons(encode_colons(objects)) != _colons(data):
+            for index, value in enumerate(values):
+                lacks_colon = encode_colons(objects[index]).count(b":") != value.count(b":")
+                if lacks_colon or (has_disguises and _has_disguises(value)):
+                    yield index
+    except RecursionError:
+        yield from range(len(values))
+
+
+def _occur_once(keys: set[str], objects: Objects, data: bytes) -> bool:
+    """True if each object has one text for each key. For a few keys, this is cheaper than counting
+    colons. Numbers do not qualify, because any repeated key changes how the parser reads ``-0``."""
+    return (
+        all(key.isidentifier() and objects.types(key) == {str} for key in keys)
+        and not _contains(data, b"\\u")
+        and all(
+            stringzilla.count(data, f'"{key}"'.encode(), allowoverlap=True) == len(objects.objects)
+            for key in keys
+        )
+    )
+
+
+def _has_disguises(data: bytes) -> bool:
+    if _contains(data, b"#033"):
+        return True
+    return _contains(data, b"\\u00") and COLON_OR_ESCAPE.search(data.decode("latin-1")) is not None
+
+
+def _colons(data: bytes) -> int:
+    return int(np.count_nonzero(np.frombuffer(data, np.uint8) == ord(":")))
+
+
+def _contains(data: bytes, part: bytes) -> bool:
+    """Like ``part in data``, but faster, especially if the first byte is absent."""
+    return (start := data.find(part[:1])) >= 0 and stringzilla.find(data, part, start) >= 0

@@ -1,0 +1,78 @@
+"""Counts the lines and bytes of each stream."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
+from millstream_server.sealing.columns.cells import Cell, Mask
+from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.origins import Origin, Origins, with_labels
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS
+from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
+
+#: The fields of the labels that a line can have without a push.
+DERIVED_FIELDS = [label_field(name) for name in DERIVED_FROM]
+
+
+class StreamCount(NamedTuple):
+    """Some lines of a stream. A list may have several entries with the same labels."""
+
+    #: All labels except ``topic``.
+    labels: Labels
+    lines: int
+    #: The size of the records' values.
+    size_bytes: int
+
+
+def streams_in(lines: Lines) -> tuple[list[StreamCount], Mask]:
+    """Return ``count_streams`` for lines that have no columns yet."""
+    row_count = len(lines.values)
+    table, origins = extract(STANDARD_FIELDS, lines), Origins.of(row_count, lines.headers)
+    sizes = np.array([len(value or b"") for value in lines.values])
+    return count_streams(table, origins, sizes, np.ones(row_count, bool))
+
+
+def count_streams(
+    table: FieldTable, origins: Origins, sizes: Integers, wanted: Mask
+) -> tuple[list[StreamCount], Mask]:
+    """Count the wanted rows, given their standard fields. Also returns the rows that were left
+    out because their lines must be parsed."""
+    columns = derived_columns(table, origins)
+    left = wanted & np.any([cells.irregular() for cells in columns], axis=0)
+    entries = row_entries(origins, columns, sizes)[:, wanted & ~left]
+    return listed(merged(entries), origins.distinct, [cells.distinct for cells in columns]), left
+
+
+def derived_columns(table: FieldTable, origins: Origins) -> list[Cells]:
+    """Return the cells of ``DERIVED_FIELDS``."""
+    return list(map(with_labels(table, DERIVED_FIELDS, origins.cells).cells, DERIVED_FIELDS))
+
+
+def row_entries(origins: Origins, columns: Sequence[Cells], sizes: Integers) -> Integers:
+    """Return a matrix with an *entry* for each line. An entry is a column with the codes of an
+    origin and of the derived labels, a number of lines, and their size."""
+    codes = [cells.codes for cells in columns]
+    return np.array([origins.codes, *codes, np.ones_like(sizes), sizes], np.int64)
+
+
+def merged(entries: Integers) -> Integers:
+    """Add up the entries that have the same codes."""
+    groups, examples = group_rows(entries.shape[1], list(entries[:-2]))
+    totals = [np.bincount(groups, amounts) for amounts in entries[-2:]]
+    return np.array([*entries[:-2, examples], *totals], np.int64)
+
+
+def listed(
+    entries: Integers, origins: Sequence[Origin], values: Sequence[Sequence[Cell]]
+) -> list[StreamCount]:
+    """Decode entries, given what their codes stand for."""
+    counts = []
+    for origin, *codes, lines, size_bytes in entries.T.tolist():
+        labels = dict(origins[origin].labels or ())
+        for name, cells, code in zip(DERIVED_FROM, values, codes, strict=True):
+            if isinstance(cell := cells[code], str):
+                labels[name] = cell
+        counts.append(StreamCount(labels, lines, size_bytes))
+    return counts

@@ -1,0 +1,202 @@
+"""The stream summary of a row group: the origin of each row, and the size of each stream.
+
+Labels are often longer than their lines, so reading the headers would cost more than a scan. A
+summary is compressed MessagePack: a ``_Summary``, or nil if the row group has too many origins.
+"""
+
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import NamedTuple
+
+import msgspec
+import numpy as np
+
+from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
+from millstream_server.sealing.columns.cells import IRREGULAR, Cell, Readings, Table, Verdict
+from millstream_server.sealing.columns.extraction import Lines
+from millstream_server.sealing.columns.origins import (
+    Origin,
+    Origins,
+    label_fields,
+    label_name,
+)
+from millstream_server.sealing.columns.streams.counts import (
+    DERIVED_FIELDS,
+    StreamCount,
+    derived_columns,
+    listed,
+    merged,
+    row_entries,
+)
+from millstream_server.sealing.columns.table import Cells, FieldTable, Integers
+
+_ORIGINS_MAX = 4096
+_ENTRIES_MAX = 4096
+# Sealing parses at most this many lines of a row group for each label.
+_IRREGULAR_ROWS_MAX = 1024
+_CODE, _NUMBER = "<u2", "<u4"
+# A decoded origin takes about this many times the memory of its bytes.
+_ORIGIN_GROWTH = 8
+_GROUP_BYTES = 1024
+
+
+class _Summary(msgspec.Struct, array_like=True):
+    #: Each ``Origin`` is encoded separately, so that a reader decodes it once for the whole file.
+    origins: list[bytes]
+    #: The origin of each row, compressed.
+    codes: bytes
+    #: The values of each derived label, and the compressed entries. Both are empty if unknown.
+    values: list[list[Cell]] = []
+    entries: bytes = b""
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_summary = msgspec.msgpack.Decoder(_Summary | None).decode
+_decode_origin = msgspec.msgpack.Decoder(Origin).decode
+
+
+def summarize_streams(table: FieldTable, lines: Lines, sizes: Integers) -> bytes:
+    """Return the summary of some lines, given their standard fields and their sizes."""
+    origins = Origins.of(table.row_count, lines.headers)
+    if len(origins.distinct) > _ORIGINS_MAX:
+        return zlib.compress(_encode(None))
+    summary = _Summary(list(map(_encode, origins.distinct)), _packed(origins.codes, _CODE))
+    columns = [
+        _resolved(name, cells, lines)
+        for name, cells in zip(DERIVED_FROM, derived_columns(table, origins), strict=True)
+    ]
+    entries = merged(row_entries(origins, columns, sizes))
+    if entries.shape[1] <= _ENTRIES_MAX and not any(cells.irregular().any() for cells in columns):
+        for codes, cells in zip(entries[1:], columns, strict=False):
+            codes[:], used = Cells.of([cells.distinct[code] for code in codes.tolist()])
+            summary.values.append(list(used))
+        summary.entries = _packed(entries, _NUMBER)
+    return zlib.compress(_encode(summary))
+
+
+def _resolved(name: str, cells: Cells, lines: Lines) -> Cells:
+    """Replace a label's irregular cells by parsing their lines, unless that takes too long."""
+    rows = np.flatnonzero(cells.irregular()).tolist()
+    if not rows or len(rows) > _IRREGULAR_ROWS_MAX or any(map(lines.is_huge, rows)):
+        return cells
+    found = cells.at(np.arange(len(cells.codes)))
+    for row in rows:
+        found[row] = stream_label(lines.line(row), name) or None
+    return Cells.of(found)
+
+
+class _Group(NamedTuple):
+    """A ``_Summary`` whose origins and values are numbered within the whole file."""
+
+    origins: Integers
+    codes: bytes
+    values: list[Integers]
+    entries: bytes
+
+
+class StreamSummaries:
+    """The stream summaries of a file's row groups."""
+
+    def __init__(self, sections: Sequence[bytes]) -> None:
+        origins: dict[bytes, int] = defaultdict(count().__next__)
+        values: dict[Cell, int] = defaultdict(count().__next__)
+        self._group_count = len(sections)
+        self._groups: dict[int, _Group] = {}
+        #: An estimate of the memory that this object takes.
+        self.size_bytes = _GROUP_BYTES * len(sections)
+        for number, section in enumerate(sections):
+            if (summary := _decode_summary(zlib.decompress(section))) is not None:
+                self._groups[number] = group = _Group(
+                    np.fromiter(map(origins.__getitem__, summary.origins), np.int32),
+                    summary.codes,
+                    [np.fromiter(map(values.__getitem__, own), np.int32) for own in summary.values],
+                    summary.entries,
+                )
+                self.size_bytes += len(group.codes) + len(group.entries)
+                self.size_bytes += sum(array.nbytes for array in (group.origins, *group.values))
+        self._origins = list(map(_decode_origin, origins))
+        self._values = list(values)
+        self._cells: dict[str, Cells] = {}
+        self.size_bytes += _ORIGIN_GROWTH * (sum(map(len, origins)) + len(_encode(self._values)))
+
+    def of(self, groups: Sequence[int]) -> tuple[list[StreamCount], list[int]]:
+        """Return the streams of some row groups, and the row groups whose streams are unknown."""
+        parts, unknown = [], []
+        for number in groups:
+            if (group := self._groups.get(number)) is None or not group.entries:
+                unknown.append(number)
+                continue
+            entries = _unpacked(group.entries, _NUMBER).reshape(len(DERIVED_FIELDS) + 3, -1)
+            for codes, numbers in zip(entries, (group.origins, *group.values), strict=False):
+                codes[:] = numbers.take(codes)
+            parts.append(entries)
+        values = [self._values] * len(DERIVED_FIELDS)
+        return listed(merged(np.hstack(parts)), self._origins, values) if parts else [], unknown
+
+    def origins(self, groups: Sequence[int]) -> Origins | None:
+        """Return the origin of each row of some row groups, if all are known."""
+        if not groups or not all(number in self._groups for number in groups):
+            return None
+        stored = map(self._groups.__getitem__, groups)
+        codes = [group.origins.take(_unpacked(group.codes, _CODE)) for group in stored]
+        return Origins(np.concatenate(codes), self._origins, self._cells)
+
+    def shared_cells(self, groups: Integers, field: str) -> Cells:
+        """Return ``Origin.cell`` for whole row groups. It is irregular if their rows differ."""
+        cells = self._origin_cells(field)
+        shared: list[Cell] = [IRREGULAR] * self._group_count
+        for number, group in self._groups.items():
+            codes = cells.codes.take(group.origins)
+            if (codes == codes[0]).all():
+                shared[number] = cells.distinct[codes[0]]
+        codes, distinct = Cells.of(shared)
+        return Cells(codes.take(groups), distinct)
+
+    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the row groups in which all of a label's cells are accepted, and those in which
+        any may be."""
+        verdict = FieldTable(self._group_count, {}).undecided()
+        if (name := label_name(field)) in DERIVED_FROM:
+            label = label_field(name)
+            if field != label and any(one.cell(field) != one.cell(label) for one in self._origins):
+                return verdict  # The values do not include pushed metadata.
+            at = list(DERIVED_FROM).index(name)
+            cells = Cells(np.arange(len(self._values)), self._values)
+            used = {number: each.values[at] for number, each in self._groups.items() if each.values}
+        else:
+            cells = self._origin_cells(field)
+            used = {number: each.origins for number, each in self._groups.items()}
+        certain, possible = cells.test(accepts)
+        for number, codes in used.items():
+            verdict.certain[number] = certain.take(codes).all()
+            verdict.possible[number] = possible.take(codes).any()
+        return verdict
+
+    def _origin_cells(self, field: str) -> Cells:
+        return Origins(np.arange(len(self._origins)), self._origins, self._cells).cells(field)
+
+
+class LabelledGroups(NamedTuple):
+    """A ``Table`` with an entry for each row group, which has labels as well as fields."""
+
+    values: Table
+    streams: Callable[[], StreamSummaries | None]
+
+    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the verdict of the summaries that have the field."""
+        streams = self.streams() if label_fields([field]) else None
+        return (streams or self.values).test(field, accepts)
+
+    def undecided(self) -> Verdict:
+        """Return the verdict that any row group may match."""
+        return self.values.undecided()
+
+
+def _packed(numbers: Integers, kind: str) -> bytes:
+    return zlib.compress(numbers.astype(kind).tobytes(), 3)
+
+
+def _unpacked(data: bytes, kind: str) -> Integers:
+    return np.frombuffer(zlib.decompress(data), kind).astype(np.int64)

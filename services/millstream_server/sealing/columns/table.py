@@ -1,0 +1,110 @@
+"""Columns of cells in memory. A condition is evaluated once for each distinct cell."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.sealing.columns.cells import (
+    IRREGULAR,
+    Cell,
+    Mask,
+    Readings,
+    Verdict,
+    as_readings,
+)
+
+Integers = NDArray[np.integer[Any]]
+Floats = NDArray[np.float64]
+# Up to this many comparisons are faster than a lookup for each row.
+_COMPARISONS_MAX = 8
+
+
+class Cells(NamedTuple):
+    """The cells of one field."""
+
+    #: For each row, an index in ``distinct``.
+    codes: Integers
+    #: May include cells that no row has.
+    distinct: Sequence[Cell]
+
+    @classmethod
+    def of(cls, cells: Sequence[Cell]) -> "Cells":
+        """Return the column that has these cells in its rows."""
+        codes = {cell: code for code, cell in enumerate(dict.fromkeys(cells))}
+        return cls(np.fromiter(map(codes.__getitem__, cells), np.intp, len(cells)), list(codes))
+
+    def at(self, rows: Integers) -> list[Cell]:
+        """Return the cells of some rows."""
+        return list(map(self.distinct.__getitem__, self.codes[rows].tolist()))
+
+    def irregular(self) -> Mask:
+        """Return the rows whose lines must be parsed."""
+        return self._rows_with([cell is IRREGULAR for cell in self.distinct])
+
+    def test(self, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the rows with an accepted cell."""
+        certain = self._rows_with(
+            [cell is not IRREGULAR and accepts(as_readings(cell)) for cell in self.distinct]
+        )
+        return Verdict(certain, certain | self.irregular())
+
+    def _rows_with(self, is_chosen: list[bool]) -> Mask:
+        if sum(is_chosen) > _COMPARISONS_MAX:
+            return np.array(is_chosen).take(self.codes)
+        rows = np.zeros(len(self.codes), bool)
+        for code in np.flatnonzero(is_chosen).tolist():
+            rows |= self.codes == code
+        return rows
+
+
+class FieldTable(NamedTuple):
+    """A ``Table`` with a column for some fields."""
+
+    row_count: int
+    columns: Mapping[str, Cells]
+    #: For these fields, a row has either a number here, or NaN and its cell in ``columns``.
+    numbers: Mapping[str, Floats] = {}
+
+    def cells(self, field: str) -> Cells:
+        """Return the cells of any field. Without a column, they are all irregular."""
+        return self.columns.get(field) or Cells(np.zeros(self.row_count, np.uint8), [IRREGULAR])
+
+    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the rows with an accepted cell."""
+        return self.cells(field).test(accepts)
+
+    def undecided(self) -> Verdict:
+        """Return the verdict that any row may match."""
+        return Verdict(np.zeros(self.row_count, bool), np.ones(self.row_count, bool))
+
+
+def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, Integers]:
+    """Group the rows that are equal in all columns. Returns the group of each row, and a row of
+    each group. The groups are numbered in the order of their values."""
+    keys: Integers = np.zeros(row_count, np.int64)
+    if not row_count:
+        return keys, keys
+    # Sorting is needed only if an array with an element for each possible key would be too large.
+    key_count, dense_max = 1, 2 * row_count + 4096
+    for column in columns:
+        low = int(column.min())
+        if (size := int(column.max()) - low + 1) > dense_max:
+            codes, size = _ranks(column)
+        else:
+            codes = column - low
+        keys *= size
+        keys += codes
+        key_count *= size
+        if key_count > dense_max:
+            keys, key_count = _ranks(keys)
+    examples = np.full(key_count, -1)
+    examples[keys] = np.arange(row_count)
+    is_used = examples >= 0
+    return (np.cumsum(is_used) - 1).take(keys), examples[is_used]
+
+
+def _ranks(numbers: Integers) -> tuple[Integers, int]:
+    distinct, ranks = np.unique(numbers, return_inverse=True)
+    return ranks, len(distinct)

@@ -1,0 +1,101 @@
+"""Finds the row groups that may contain the texts that a query requires."""
+
+from collections.abc import Iterable
+from functools import cached_property
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.index.windows import (
+    Windows,
+    bits_in_slice,
+    folded,
+    hashes_of,
+    windows_in,
+)
+
+# Each window costs a read. The first round usually rules out all row groups that lack an ID.
+_WINDOWS_PER_ROUND = 8
+_ROUNDS_MAX = 8
+
+_Groups = NDArray[np.int64]
+
+
+class _Round:
+    """Some windows of a text, which are looked up together."""
+
+    def __init__(self, windows: Windows) -> None:
+        stripes, fractions = hashes_of(windows)
+        self.stripes: list[int] = sorted(set(stripes.tolist()))
+        # The arrays have a row for each bit, and get a column for each row group.
+        self._rows = np.searchsorted(self.stripes, stripes)[:, np.newaxis]
+        self._fractions = fractions[:, np.newaxis]
+
+    def narrow(self, index: SearchIndex, starts: NDArray[np.int64], groups: _Groups) -> _Groups:
+        """Return the row groups whose bitmaps have all the bits."""
+        data = np.frombuffer(b"".join(map(index.stripe, self.stripes)), np.uint8)
+        bits = bits_in_slice(self._fractions, starts[groups + 1] - starts[groups])
+        found = data[self._rows * starts[-1] + starts[groups] + (bits >> 3)] >> (bits & 7)
+        remaining: _Groups = groups[(found & 1).all(axis=0)]
+        return remaining
+
+
+#: For each requirement, the rounds of each of its alternative texts.
+_Plan = list[list[list[_Round]]]
+
+
+class TextLookup:
+    """Sets of texts. A matching record contains a text of every set, in any letter case, either in
+    its raw bytes or after decoding."""
+
+    def __init__(self, required: Iterable[Iterable[str]]) -> None:
+        self._required = list(map(list, required))
+
+    @cached_property
+    def _plan(self) -> _Plan:
+        return _plan_for(self._required, "utf-8")
+
+    @cached_property
+    def _ascii_plan(self) -> _Plan:
+        """Uses only the windows that are the same in every version of Unicode."""
+        return _plan_for(self._required, "ascii")
+
+    def candidates(self, index: SearchIndex, groups: Iterable[int]) -> list[int]:
+        """Return those of the row groups that may have a match, in the same order. Raises
+        UnusableIndexError."""
+        remaining = list(groups)
+        if not index.has_current_normalization:
+            return remaining
+        starts = np.array(index.slice_starts)
+        for texts in self._plan if index.has_current_unicode else self._ascii_plan:
+            if not (excluded := set(remaining)):
+                break
+            index.announce(stripe for rounds in texts for stripe in rounds[0].stripes)
+            for rounds in texts:
+                possible = np.fromiter(excluded, np.int64)
+                for number, windows in enumerate(rounds):
+                    if not len(possible):
+                        break
+                    if number == 1:  # A text that has passed one round will probably pass all.
+                        index.announce(stripe for later in rounds[1:] for stripe in later.stripes)
+                    possible = windows.narrow(index, starts, possible)
+                excluded.difference_update(possible.tolist())
+            remaining = [group for group in remaining if group not in excluded]
+        return remaining
+
+
+def _plan_for(required: list[list[str]], encoding: str) -> _Plan:
+    """Omit the sets with a text that has no window, and is thus possible everywhere."""
+    sets = [
+        [windows_in(folded(text.encode(encoding, "replace"))) for text in texts]
+        for texts in required
+    ]
+    return [list(map(_rounds_for, texts)) for texts in sets if texts and all(map(len, texts))]
+
+
+def _rounds_for(windows: Windows) -> list[_Round]:
+    """Spread each round over the whole text, because its rare part may be anywhere."""
+    step = -(-len(windows) // _WINDOWS_PER_ROUND)
+    count = min(step, _ROUNDS_MAX)
+    return [_Round(windows[number * step // count :: step]) for number in range(count)]

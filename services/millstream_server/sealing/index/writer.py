@@ -1,0 +1,44 @@
+"""Encodes a search index file. No I/O."""
+
+from collections.abc import Mapping, Sequence
+from unicodedata import unidata_version
+
+import google_crc32c
+import msgspec
+
+from millstream_server.sealing.index.layout import (
+    FORMAT_VERSION,
+    HEADER,
+    MAGIC,
+    NORMALIZATION_VERSION,
+    STRIPES,
+    Bitmap,
+    Directory,
+    Section,
+    block_checksum,
+)
+
+
+def encode_index(
+    identity: bytes, bitmaps: Sequence[Bitmap], sections: Mapping[str, Section]
+) -> bytes:
+    """Return the index of the Parquet file with this identity, given each row group's bitmap."""
+    slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
+    directory = msgspec.msgpack.encode(
+        Directory(
+            identity,
+            NORMALIZATION_VERSION,
+            unidata_version,
+            slice_bytes=[size for _, size in slices],
+            has_disguises=[bitmap.has_disguises for bitmap in bitmaps],
+            sections=[(name, each.version, len(each.data)) for name, each in sections.items()],
+        )
+    )
+    crc = google_crc32c.value(directory)
+    file = bytearray(HEADER.pack(MAGIC, FORMAT_VERSION, len(directory), crc) + directory)
+    for stripe in range(STRIPES):
+        data = b"".join([bits[stripe * size : (stripe + 1) * size] for bits, size in slices])
+        file += data + block_checksum(crc, len(file), data)
+    for section in sections.values():
+        file += section.data + block_checksum(crc, len(file), section.data)
+    return bytes(file)

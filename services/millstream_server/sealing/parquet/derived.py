@@ -1,0 +1,98 @@
+"""Where a sealed segment stores what is derived from its lines, and whether that is current.
+
+The Parquet footer lists the field columns. The search index has a section for each kind of summary,
+which is a MessagePack list with an entry for each row group.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing
+from typing import NamedTuple
+
+from msgspec import json, msgpack
+
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.columns.schema import Column
+from millstream_server.sealing.columns.summaries import SUMMARY_VERSION
+from millstream_server.sealing.index.layout import Bitmap, Section
+from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
+from millstream_server.sealing.index.writer import encode_index
+from millstream_server.sealing.parquet.reader import SealedFile
+
+VALUE_SUMMARIES = "values"
+COUNT_SUMMARIES = "counts"
+STREAM_SUMMARIES = "streams"
+_COLUMNS_KEY = b"millstream.field_columns"
+
+
+class Summaries(NamedTuple):
+    """The summaries of a row group."""
+
+    values: bytes
+    counts: bytes
+    #: Empty in an index that predates Loki's API. Such an index needs no refresh.
+    streams: bytes
+
+
+class IndexParts(NamedTuple):
+    """The content of a search index by row group. A part that cannot be used is None."""
+
+    bitmaps: Sequence[Bitmap] | None = None
+    summaries: Sequence[Summaries] | None = None
+
+
+def footer_metadata(columns: Sequence[Column]) -> dict[bytes, bytes]:
+    """Return the key-value metadata for a Parquet file with these field columns."""
+    return {
+        b"millstream.parser_version": b"%d" % PARSER_VERSION,
+        _COLUMNS_KEY: json.encode(columns),
+    }
+
+
+def field_columns(sealed: SealedFile) -> list[Column] | None:
+    """Return a file's field columns, or None if another version of the parser derived them and the
+    nanoseconds."""
+    if sealed.manifest.parser_version != PARSER_VERSION:
+        return None
+    return json.decode(sealed.metadata[_COLUMNS_KEY], type=list[Column])
+
+
+def index_file(
+    sealed: SealedFile, bitmaps: Sequence[Bitmap], summaries: Sequence[Summaries]
+) -> bytes:
+    """Return the search index of a Parquet file."""
+    parts = {
+        VALUE_SUMMARIES: [summary.values for summary in summaries],
+        COUNT_SUMMARIES: [summary.counts for summary in summaries],
+        STREAM_SUMMARIES: [summary.streams for summary in summaries],
+    }
+    sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
+    return encode_index(sealed.id, bitmaps, sections)
+
+
+def read_summaries(index: SearchIndex, kind: str) -> list[bytes] | None:
+    """Return one kind of summary for each row group, or None if they are outdated. Raises
+    UnusableIndexError."""
+    section = index.section(kind, SUMMARY_VERSION)
+    return None if section is None else msgpack.decode(section, type=list[bytes])
+
+
+def read_index(
+    files: Files, path: str, sealed: SealedFile, *, verify_all: bool = False
+) -> tuple[IndexParts, int]:
+    """Return the usable parts of a search index, and its size. These parts are always verified,
+    and ``verify_all`` includes the rest of the file."""
+    try:
+        with closing(files.open(path, read_only=True)) as file:
+            index = SearchIndex(file, sealed.id)
+            if verify_all:
+                index.verify()
+            values = read_summaries(index, VALUE_SUMMARIES)
+            counts = read_summaries(index, COUNT_SUMMARIES)
+            summaries = None
+            if values is not None and counts is not None:
+                streams = read_summaries(index, STREAM_SUMMARIES) or [b""] * len(values)
+                summaries = [*map(Summaries, values, counts, streams)]
+            return IndexParts(index.bitmaps(), summaries), file.size()
+    except (OSError, UnusableIndexError):
+        return IndexParts(), 0

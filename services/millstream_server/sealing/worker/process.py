@@ -1,0 +1,17 @@
+"""A sealing worker: the process that runs the jobs of its broker, one at a time."""
+
+from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.runtime.system.worker_process import serve
+from millstream_server.sealing.format.jobs import decode_job, encode
+from millstream_server.sealing.parquet.reader import ReadCache
+from millstream_server.sealing.worker.run import run_job
+
+
+def main() -> None:
+    """Run jobs until the broker closes the socket."""
+    files, cache = SystemFiles(), ReadCache()
+    serve(lambda task: encode(run_job(decode_job(task), files, cache)))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,220 @@
+"""Rewrites consecutive segments as one sealed segment, to seal, merge, trim or refresh them.
+
+A first pass reads only headers, to find those that must stay. The second pass writes the outline
+and the rows. They refer to each other only by offset, so placeholders and row groups merge
+independently. The job holds about two row groups in memory, and the index.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from itertools import chain, pairwise
+
+from millstream.record import BatchHeader, parse_header
+from millstream.record.batch import frame
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.columns.schema import Column, merged_columns
+from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
+from millstream_server.sealing.format.manifest import Undecodable
+from millstream_server.sealing.format.outline import OutlineBuilder, needed_headers
+from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
+from millstream_server.sealing.parquet.derived import field_columns, read_index
+from millstream_server.sealing.parquet.layout import STORED
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
+from millstream_server.sealing.rows.from_batches import rows_from
+from millstream_server.sealing.rows.groups import between, is_full
+from millstream_server.sealing.worker.erasure_jobs import remainder, row_offsets
+from millstream_server.sealing.worker.files.job_files import Target, blaming, reading, writing
+from millstream_server.sealing.worker.files.sources import (
+    batches_in,
+    source_batches,
+    source_headers,
+)
+from millstream_server.sealing.worker.fill import Filler
+from millstream_server.sealing.worker.row_output import Reusable, RowOutput
+from millstream_server.sealing.worker.verify import ExpectedRows
+from millstream_server.storage.batches.aborted_batches import AbortedBatches
+from millstream_server.storage.batches.erased_batches import erased_offsets
+from millstream_server.storage.batches.timestamp_types import has_append_time
+
+# Batches are converted together, up to these limits, because each conversion has a fixed cost.
+_DECODED_BYTES = 1024 * 1024
+_DECODED_BATCHES = 2048
+
+
+def rewrite(job: RewriteJob, files: Files) -> Rewritten:
+    """Write, sync and check the three target files. Raises JobError."""
+    assert all(before.end_offset == after.base_offset for before, after in pairwise(job.sources))
+    with (
+        writing(files, job.target.outline) as outline,
+        writing(files, job.target.index) as index,
+        writing(files, job.target.parquet) as parquet,
+        closing(RowOutput(parquet, index, _inherited_columns(job, files), job.group_bytes)) as rows,
+    ):
+        sealed = _Rewrite(job, files, outline, rows).run()
+        with blaming(outline.path, FailureKind.BAD_OUTPUT):
+            offsets = job.sources[0].base_offset, job.sources[-1].end_offset
+            written = batches_in(outline.file, outline.size(), *offsets)
+            expected = ExpectedRows(header for _, header in written)
+        expected.check(sealed)
+    record_count = sum(group.row_count for group in sealed.groups)
+    return Rewritten(
+        outline.size(), parquet.size(), index.size(), record_count, sealed.manifest.record_bytes
+    )
+
+
+def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None:
+    """Return the field columns that suit the reusable row groups, or None to choose new ones. A
+    trim or an erasure chooses new ones, because a column's name may come from a removed line."""
+    if job.erased:
+        return None
+    known = []
+    for source in job.sources:
+        if isinstance(source, SealedSource):
+            with reading(files, source.paths.parquet) as file:
+                sealed = SealedFile(file)
+                columns = field_columns(sealed)
+            if sealed.groups_in(0, job.start_offset):
+                return None
+            if columns is not None and is_full(sealed.manifest.record_bytes, job.group_bytes):
+                known.append((columns, sum(group.row_count for group in sealed.groups)))
+    return merged_columns(known, STORED.names) if known else None
+
+
+class _Rewrite:
+    def __init__(self, job: RewriteJob, files: Files, outline: Target, rows: RowOutput) -> None:
+        self._job = job
+        self._files = files
+        self._outline_file = outline
+        self._rows = rows
+        self._aborted = AbortedBatches(job.aborted)
+        headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
+        self._needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
+        self._outline = OutlineBuilder(self._needed)
+        self._decoded: list[DecodedBatch] = []
+        self._decoded_bytes = 0
+        self._undecodable: list[Undecodable] = []
+
+    def run(self) -> SealedFile:
+        for source in self._job.sources:
+            if isinstance(source, SealedSource):
+                self._add_sealed(source)
+            else:
+                for batch, header in source_batches(self._files, source):
+                    self._add_plain(batch, header)
+        self._flush_decoded()
+        self._write(self._outline.finish())
+        self._outline_file.finish()
+        return self._rows.finish(self._undecodable)
+
+    def _write(self, batches: Iterable[bytes]) -> None:
+        for batch in batches:
+            self._outline_file.write(frame(batch))
+
+    def _remainder(self, batch: bytes, header: BatchHeader) -> list[tuple[bytes, BatchHeader]]:
+        parts = remainder(batch, header, self._job)
+        if header.base_offset in self._needed:  # The parts have the later sequence numbers.
+            self._needed.update(part.base_offset for _, part in parts)
+        return parts
+
+    def _add_without_rows(self, batch: bytes, header: BatchHeader) -> None:
+        if header.record_count or header.is_control:
+            self._write(self._outline.add_verbatim(batch))
+        else:
+            self._write(self._outline.add_empty(header))
+
+    # -- plain segments --------------------------------------------------------------------------
+    def _add_plain(self, whole: bytes, whole_header: BatchHeader) -> None:
+        for batch, header in self._remainder(whole, whole_header):
+            if header.is_control or not header.record_count or self._aborted.transaction_of(header):
+                self._add_without_rows(batch, header)
+            else:
+                self._add_committed(batch, header)
+
+    def _add_committed(self, batch: bytes, header: BatchHeader) -> None:
+        try:
+            decoded = decode_batch(batch, header)
+        except ValueError as error:
+            by_append = has_append_time(header, self._job.log_append_time)
+            newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
+            self._undecodable.append(
+                Undecodable(header.base_offset, header.next_offset, newest_ms, str(error))
+            )
+            self._add_without_rows(batch, header)
+            return
+        if decoded.placeholder is None:
+            self._write(self._outline.add_verbatim(batch))
+        else:
+            self._write(self._outline.add_placeholder(header, decoded.placeholder))
+        self._decoded.append(decoded)
+        self._decoded_bytes += decoded.size_bytes
+        if self._decoded_bytes >= _DECODED_BYTES or len(self._decoded) >= _DECODED_BATCHES:
+            self._flush_decoded()
+
+    def _flush_decoded(self) -> None:
+        if self._decoded:
+            rows = rows_from(self._decoded, log_append_time=self._job.log_append_time)
+            self._decoded, self._decoded_bytes = [], 0
+            self._rows.add(rows)
+
+    # -- sealed segments -------------------------------------------------------------------------
+    def _add_sealed(self, source: SealedSource) -> None:
+        with reading(self._files, source.paths.parquet) as file:
+            sealed = SealedFile(file)
+            ExpectedRows(header for _, header in source_batches(self._files, source)).check(sealed)
+            self._copy_sealed(source, sealed)
+
+    def _copy_sealed(self, source: SealedSource, sealed: SealedFile) -> None:
+        """A batch that loses some of its rows is filled and sealed again. The rows between such
+        batches are copied."""
+        start_offset = rows_start = self._job.start_offset
+        reusable = self._reusable(source, sealed)
+        undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
+        filler = Filler(sealed)
+        for batch, header in source_batches(self._files, source):
+            if self._is_sealed_again(header, sealed):
+                self._copy_rows(sealed, reusable, range(rows_start, header.base_offset))
+                for rebuilt in filler.batches(batch, header):
+                    self._add_plain(rebuilt, parse_header(rebuilt))
+                rows_start = header.next_offset
+            elif is_placeholder(header) and header.next_offset > start_offset:
+                self._write(self._outline.add_placeholder(header, read_placeholder(batch, header)))
+            else:
+                for part, part_header in self._remainder(batch, header):
+                    self._add_without_rows(part, part_header)
+                    if part_header.record_count and part_header.next_offset in undecodable:
+                        self._undecodable.append(undecodable[part_header.next_offset])
+        self._copy_rows(sealed, reusable, range(rows_start, source.end_offset))
+
+    def _is_sealed_again(self, header: BatchHeader, sealed: SealedFile) -> bool:
+        job = self._job
+        if header.next_offset <= job.start_offset:
+            return False
+        if erased_offsets(header, job.erased):  # A batch that stayed in the outline may have rows.
+            return bool(row_offsets(sealed, header))
+        return is_placeholder(header) and header.base_offset < job.start_offset
+
+    def _reusable(self, source: SealedSource, sealed: SealedFile) -> list[Reusable]:
+        columns = field_columns(sealed)
+        (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
+        return [
+            Reusable(
+                columns,
+                bitmaps[number] if bitmaps else None,
+                summaries[number] if summaries and summaries[number].streams else None,
+            )
+            for number in range(len(sealed.groups))
+        ]
+
+    def _copy_rows(self, sealed: SealedFile, reusable: Sequence[Reusable], offsets: range) -> None:
+        for number in sealed.groups_in(offsets.start, offsets.stop) if offsets else ():
+            self._flush_decoded()
+            group = sealed.groups[number]
+            is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
+            if is_whole and is_full(group.size_bytes, self._job.group_bytes):
+                self._rows.add_group(sealed, number, reusable[number])
+            else:
+                read = sealed.read if is_whole else sealed.read_cached
+                rows = read(number, tuple(schema.RECORDS.names))
+                self._rows.add(between(rows, offsets.start, offsets.stop))

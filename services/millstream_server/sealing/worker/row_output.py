@@ -1,0 +1,144 @@
+"""Writes the rows of a rewrite: forms row groups, and derives their columns and their index."""
+
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.sealing.columns.arrow import (
+    arrow_fields,
+    converted,
+    from_arrow,
+    stored_names,
+    to_arrow,
+)
+from millstream_server.sealing.columns.choice import choose_columns
+from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.nanos import NanosColumn, with_pushed_nanos
+from millstream_server.sealing.columns.schema import Column
+from millstream_server.sealing.columns.streams.summaries import summarize_streams
+from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
+from millstream_server.sealing.columns.table import Integers
+from millstream_server.sealing.format.manifest import Undecodable
+from millstream_server.sealing.index.bitmaps import build_bitmap
+from millstream_server.sealing.index.layout import Bitmap
+from millstream_server.sealing.parquet.derived import Summaries, footer_metadata, index_file
+from millstream_server.sealing.parquet.layout import STORED
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.writer import SealedFileWriter
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import number_array, numbers_of, strings_of
+from millstream_server.sealing.rows.groups import Grouper, is_full
+from millstream_server.sealing.rows.lines import lines_of, texts_beside_values
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.worker.files.job_files import Target
+
+
+class Reusable(NamedTuple):
+    """What an earlier rewrite derived from a row group. A part that is None is derived again."""
+
+    # The field columns that the rows include, along with their nanoseconds.
+    columns: Sequence[Column] | None = None
+    bitmap: Bitmap | None = None
+    summaries: Summaries | None = None
+
+
+class RowOutput:
+    """Receives rows in offset order, and writes the Parquet file and the search index."""
+
+    def __init__(
+        self, parquet: Target, index: Target, columns: Sequence[Column] | None, group_bytes: int
+    ) -> None:
+        """If ``columns`` is None, the first row group determines the field columns."""
+        self._parquet = parquet
+        self._index = index
+        self._columns = columns
+        self._group_bytes = group_bytes
+        self._grouper = Grouper(group_bytes)
+        self._writer: SealedFileWriter | None = None
+        self._bitmaps: list[Bitmap] = []
+        self._summaries: list[Summaries] = []
+
+    def add(self, rows: Rows) -> None:
+        """Add any number of rows."""
+        for group in self._grouper.add({name: rows[name] for name in schema.RECORDS.names}):
+            self._write(group, Reusable())
+
+    def add_group(self, source: SealedFile, number: int, reusable: Reusable) -> None:
+        """Add a full row group. It stays as it is, unless that would leave a small one before."""
+        pending_bytes = self._grouper.pending_bytes
+        if pending_bytes and not is_full(pending_bytes, self._group_bytes):
+            self.add(source.read(number, schema.RECORDS.names))
+            return
+        self._flush()
+        columns, bitmap, summaries = reusable
+        has_same_columns = columns is not None and columns == self._columns
+        if bitmap and summaries and has_same_columns and self._open().can_copy(source):
+            self._bitmaps.append(bitmap)
+            self._summaries.append(summaries)
+            self._open().copy(source, number)
+        else:
+            derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
+            self._write(source.read(number, [*schema.RECORDS.names, *derived]), reusable)
+
+    def finish(self, undecodable: Sequence[Undecodable]) -> SealedFile:
+        """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
+        self._flush()
+        sealed = self._open().finish(undecodable, PARSER_VERSION)
+        self._index.write(index_file(sealed, self._bitmaps, self._summaries))
+        self._index.finish()
+        return sealed
+
+    def close(self) -> None:
+        """Release the Parquet writer."""
+        if self._writer is not None:
+            self._writer.close()
+
+    def _flush(self) -> None:
+        for group in self._grouper.finish():
+            self._write(group, Reusable())
+
+    def _open(self) -> SealedFileWriter:
+        if self._writer is None:
+            columns = self._columns or ()
+            fields, metadata = arrow_fields(columns), footer_metadata(columns)
+            self._writer = SealedFileWriter(self._parquet, fields, metadata)
+        return self._writer
+
+    def _write(self, rows: Rows, reusable: Reusable) -> None:
+        lines = cache(lambda: lines_of(rows))
+        if self._columns is None:
+            self._columns = choose_columns(lines(), STORED.names)
+        derived, summaries = _derive(rows, lines, self._columns, reusable)
+        self._summaries.append(summaries)
+        self._bitmaps.append(
+            reusable.bitmap or build_bitmap([*lines().values, *texts_beside_values(rows)])
+        )
+        self._open().write(rows | derived)
+
+
+def _derive(
+    rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: Reusable
+) -> tuple[Rows, Summaries]:
+    """Return the derived columns that a row group needs, and its summaries."""
+    names, sort_ms = stored_names(columns), numbers_of(rows[schema.SORT_TIME])
+    nanos: Integers
+    if reusable.columns is None:
+        own = NanosColumn(lines().values, sort_ms)
+        table = extract([column.field for column in columns], lines(), on_plain_json=own.add)
+        derived, nanos = dict(zip(names, to_arrow(columns, table), strict=True)), own.finish()
+    else:
+        arrays = converted(reusable.columns, pa.table(rows), columns, lines)
+        derived = dict(zip(names, arrays, strict=True))
+        if reusable.summaries is not None and reusable.columns == columns:
+            return derived, reusable.summaries
+        table, nanos = from_arrow(columns, pa.table(derived)), numbers_of(rows[schema.NANOS])
+    if reusable.columns is not None and reusable.summaries is not None:
+        streams = reusable.summaries.streams
+    else:
+        derived[schema.NANOS] = number_array(with_pushed_nanos(nanos, lines().headers), pa.int32())
+        streams = summarize_streams(table, lines(), np.diff(strings_of(rows[schema.VALUE]).bounds))
+    return derived, Summaries(summarize_values(table), summarize_counts(table, sort_ms), streams)

@@ -1,0 +1,55 @@
+"""Describes the chunks of both tiers to a search. No I/O."""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from millstream_metadata.archive import ArchivePointer
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.scan.time_range import unreturned_times
+from millstream_server.storage.log.chunks import StoredChunk, timestamp_by_type
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.config import LogConfig
+
+if TYPE_CHECKING:
+    from millstream_server.archive.manifests.format import Span
+
+
+def archived_chunk(
+    config: LogConfig, totals: "Span | ArchivePointer", covered: range, wanted: range
+) -> StoredChunk:
+    """Return the wanted offsets of archived segments, given their totals and their offsets."""
+    start, end = max(covered.start, wanted.start), min(covered.stop, wanted.stop)
+    size_bytes = totals.record_bytes * (end - start) // len(covered)
+    newest_ms = timestamp_by_type(config, totals.max_timestamp_ms, totals.append_timestamp_ms)
+    return StoredChunk(start, end, size_bytes, newest_ms, totals.oldest_ms)
+
+
+def evicted_chunk(log: Log, pointer: ArchivePointer | None, offsets: range) -> StoredChunk:
+    """Describe offsets below the local start without the manifest, so that a search of recent lines
+    does not depend on the archive."""
+    if pointer is None or offsets.start < pointer.start_offset or pointer.end_offset < offsets.stop:
+        return StoredChunk(offsets.start, offsets.stop, 0, log.evicted_newest_ms)
+    chunk = archived_chunk(
+        log.config, pointer, range(pointer.start_offset, pointer.end_offset), offsets
+    )
+    # The pointer's bound includes records that are still local, and the log's bound deleted ones.
+    bounds_ms = chunk.newest_ms, log.evicted_newest_ms
+    return chunk._replace(newest_ms=min(bound for bound in bounds_ms if bound is not None))
+
+
+def in_time_range(
+    chunks: Iterable[StoredChunk], request: pb.SearchSpanRequest
+) -> list[pb.RemainingSpan]:
+    """Return the chunks whose timestamps may be in the search's time range."""
+    times_ms = unreturned_times(request)
+    return [
+        pb.RemainingSpan(
+            start_offset=chunk.start_offset,
+            end_offset=chunk.end_offset,
+            size_bytes=chunk.size_bytes,
+            bound_ms=chunk.newest_ms if request.newest_first else chunk.oldest_ms,
+        )
+        for chunk in chunks
+        if (chunk.newest_ms is None or chunk.newest_ms >= times_ms.start)
+        and (chunk.oldest_ms is None or chunk.oldest_ms < times_ms.stop)
+    ]

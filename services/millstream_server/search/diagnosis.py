@@ -1,0 +1,174 @@
+"""Explains why a query cannot work on the searched lines. No I/O.
+
+Each field in a query or a count has *needs*: some line must have the field, and perhaps a number or
+a level in it. Scans receive a probe for each need until a line meets it. A level is needed in every
+topic, because a topic without levels hides all of its errors. Other fields are often specific to
+one topic.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from difflib import get_close_matches
+from itertools import islice
+
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.levels import LEVEL
+from millstream_server.search.language.needs import Need, needs_of
+from millstream_server.search.language.terms import Term
+from millstream_server.search.language.values import quoted_name
+from millstream_server.search.statistics.partial import plan_for
+
+_NEEDS_MAX = 16
+_NAME_LENGTH_MAX = 500
+# After this many scans of a topic that could only take a sample, just its hits are probed.
+_SAMPLES_MAX = 8
+# Each sample of a sealed segment costs a decompression, and this many lines show a topic's fields.
+_SAMPLED_LINES_MAX = 256
+# While a search follows new records, fewer lines than this say too little about a topic.
+_FOLLOWED_LINES_MIN = 20
+_NAMES_MAX = 500
+_COMPARED_MAX = 10
+_SIMILAR_MAX = 3
+_SIMILARITY_MIN = 0.7
+_LISTED_MAX = 8
+
+
+class _Topic:
+    """What the scans have found out about one topic."""
+
+    def __init__(self) -> None:
+        self.sampled_lines = 0
+        self.samples = 0
+        self.matched: set[str] = set()
+        #: The probes that a line may match although none was found.
+        self.open: set[str] = set()
+
+
+class Diagnosis:
+    """Collects the evidence from the scans of one search."""
+
+    def __init__(self, query: Term | None, counting: search_pb.SearchCounting) -> None:
+        counted = [*counting.fields, *plan_for(*counting.statistics).fields]
+        needs = dict.fromkeys(needs_of(query, counted))
+        usable = (need for need in needs if len(need.name) <= _NAME_LENGTH_MAX)
+        self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
+        self._interprets_lines = query is not None or bool(counting.fields)
+        self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
+        self._matched: set[str] = set()
+        self._names: set[str] = set()
+        self._numeric_names: set[str] = set()
+        self._topics_of_old_leaders: set[str] = set()
+        # Each warning keeps its text while it concerns the same topics, so clients show it once.
+        self._unmet: dict[tuple[Need, tuple[str, ...]], str] = {}
+
+    def ask(self, request: pb.SearchSpanRequest) -> None:
+        """Add the probes that no line has matched yet to the request for a scan."""
+        topic = self._topics[request.topic]
+        request.probe_hits_only = topic.samples >= _SAMPLES_MAX
+        request.probe_without_sample = topic.sampled_lines >= _SAMPLED_LINES_MAX
+        request.probes.extend(
+            probe
+            for need, probe in self._probes.items()
+            if probe not in (topic.matched if need.kind == "level" else self._matched)
+        )
+
+    def take(self, request: pb.SearchSpanRequest, response: pb.SearchSpanResponse) -> None:
+        """Take the result of a scan."""
+        if not response.scan_version:
+            # Without a worker, the leader has only divided the chunk.
+            if response.worker_us and self._interprets_lines:
+                self._topics_of_old_leaders.add(request.topic)
+            return
+        topic, results = self._topics[request.topic], response.probes
+        topic.sampled_lines += results.sampled_lines
+        topic.matched.update(results.matched)
+        self._matched.update(results.matched)
+        asked = set(request.probes).intersection(self._probes.values())
+        if undecided := asked.difference(results.matched, results.excluded):
+            topic.open |= undecided
+            topic.samples += bool(results.sampled_lines) or request.probe_without_sample
+        if len(self._names) < _NAMES_MAX:
+            self._names.update(results.fields)
+            self._numeric_names.update(results.numeric_fields)
+
+    def conclude(self, *, is_complete: bool, is_following: bool = False) -> None:
+        """Update the warnings. ``is_complete`` says that every chunk has been scanned."""
+        earlier, self._unmet = self._unmet, {}
+        if self._topics_of_old_leaders:  # Their hits may have the fields.
+            return
+        sampled = {name: topic for name, topic in self._topics.items() if topic.sampled_lines}
+        for need, probe in self._probes.items():
+            if need.kind != "level" and probe in self._matched:
+                continue
+            if need.kind == "number" and Need(need.name, "field").probe not in self._matched:
+                continue
+            lacking = [name for name, topic in sampled.items() if probe not in topic.matched]
+            if not lacking:
+                continue
+            named = tuple(sorted(lacking)) if probe in self._matched else ()
+            lines = sum(sampled[name].sampled_lines for name in lacking)
+            if (need, named) in earlier:
+                self._unmet[need, named] = earlier[need, named]
+            elif not is_following or lines >= _FOLLOWED_LINES_MIN:
+                is_open = any(probe in self._topics[name].open for name in named or self._topics)
+                subject = _subject(named, is_certain=is_complete and not is_open)
+                self._unmet[need, named] = f"{subject} {self._predicate(need)}"
+
+    @property
+    def explained_fields(self) -> set[str]:
+        """The fields that the warnings concern."""
+        return {need.name for need, _ in self._unmet}
+
+    @property
+    def warnings(self) -> list[str]:
+        """The sentences for ``SearchProgress.warnings``."""
+        if not self._topics_of_old_leaders:
+            return list(self._unmet.values())
+        return [
+            f"Results from {_listed(sorted(self._topics_of_old_leaders))} may be incomplete, "
+            "because a broker of version 0.3.0 searched them, which knows fewer log formats and "
+            "query forms. Upgrade all brokers."
+        ]
+
+    def _predicate(self, need: Need) -> str:
+        name = quoted_name(need.name)
+        if need.kind == "level":
+            where = "" if need.name == LEVEL.name else f" in the field {name}"
+            return f"has a known level{where}. Search such lines for a word instead, such as error."
+        if need.kind == "number":
+            others = _suggestion(need.name, self._numeric_names, "Fields with numbers")
+            return f"has a number in the field {name}.{others}"
+        if need.name == "@pattern":
+            return f"has the field {name}. To count lines by pattern, use `millstream patterns`."
+        return f"has the field {name}.{_suggestion(need.name, self._names, 'Their fields')}"
+
+
+def _subject(topics: Sequence[str], *, is_certain: bool) -> str:
+    where = f" of {_listed(topics)}" if topics else ""
+    if is_certain:
+        return f"No searched line{where}"
+    return f"No line in a sample{where or ' of the searched lines'}"
+
+
+def _suggestion(wanted: str, known: set[str], subject: str) -> str:
+    """Return a sentence with similar names, or else with some of the known names."""
+    names = {name.lower(): quoted_name(name) for name in sorted(known - {wanted})}
+    wanted = wanted.lower()
+    # Comparing two names takes quadratic time, so their letters select a few of them first.
+    letters = set(wanted)
+    near = sorted(names, key=lambda name: len(letters.symmetric_difference(name)))[:_COMPARED_MAX]
+    similar = get_close_matches(wanted, near, _SIMILAR_MAX, _SIMILARITY_MIN)
+    similar += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
+    if chosen := [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]:
+        return f" Did you mean {' or '.join(chosen)}?"
+    return f" {subject} include {_listed(list(names.values()))}." if names else ""
+
+
+def _is_part(part: str, name: str) -> bool:
+    return len(part) > 2 and part in name
+
+
+def _listed(names: Sequence[str]) -> str:
+    rest = f" and {len(names) - _LISTED_MAX:,} more" if len(names) > _LISTED_MAX else ""
+    return ", ".join(names[:_LISTED_MAX]) + rest

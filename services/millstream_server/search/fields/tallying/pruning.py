@@ -1,0 +1,52 @@
+"""Chooses the fields and the values that a listing keeps when there are too many."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from millstream_server.search.language.values import digest, normalized
+
+FIELDS_MAX = 1000
+#: A value keeps this many of its spellings, from which its label is chosen.
+SPELLINGS_MAX = 4
+# A *family* consists of names that differ only in IDs. This many of its names have priority.
+_FAMILY_SIZE = 20
+# Keys such as user names do not look like IDs, so only this many names in one object have priority.
+_SIBLINGS = 200
+_ID = re.compile(r"(?<![^\W_])(?:[^\W\d_]*+\d[^\W_]*+|[a-fA-F]{4,}+(?![^\W_]))")
+
+
+def surplus_fields(lines: Mapping[str, int]) -> list[str]:
+    """Return the names to drop, given the number of lines with each. The rarest names of large
+    families go first, so that IDs do not displace a rare field."""
+    if len(lines) <= FIELDS_MAX:
+        return []
+    families: Counter[str] = Counter()
+    parents: Counter[str] = Counter()
+    ranks = {}
+    for name in sorted(lines, key=lambda name: (-lines[name], name)):
+        family = _ID.sub("0", name)
+        families[family] += 1
+        if families[family] > _FAMILY_SIZE:
+            ranks[name] = 2
+        else:
+            parent = name.partition(".")[0]
+            parents[parent] += 1
+            ranks[name] = int(parents[parent] > _SIBLINGS)
+    return sorted(ranks, key=ranks.__getitem__)[FIELDS_MAX:]
+
+
+def values_per_field(sizes: Iterable[int], total: int) -> int:
+    """Return the highest limit for each field under which all have at most ``total`` values."""
+    ascending = sorted(sizes)
+    left = total
+    for index, size in enumerate(ascending):
+        if size > (share := left // (len(ascending) - index)):
+            return share
+        left -= size
+    return total
+
+
+def identity(label: str) -> str:
+    """Return a text that the spellings of a value have in common."""
+    return f"…{digest(label)}" if "…" in label else normalized(label)

@@ -1,0 +1,15 @@
+"""Names a *series*, which is a combination of the values of a count's fields."""
+
+from collections.abc import Iterable
+
+from millstream_server.search.language.values import digest
+
+
+def series_of(labels: Iterable[str]) -> str:
+    """Return the name that all spellings of these values have in common."""
+    return " ".join(map(digest, labels))
+
+
+def digests_in(series: str) -> list[str]:
+    """Return the digest of each value of a series."""
+    return series.split()

@@ -1,0 +1,213 @@
+"""The query of an erasure, which finds text in more places than a search does.
+
+A search for ``jdoe`` ignores ``file=/srv/jdoe/app.log``, or ``error`` would find every line of
+error.log. An erasure must leave no copy of its text, so it also looks inside such headers, and on
+request in keys and names. Text after ``NOT`` keeps the meaning that it has in a search. A wider
+reach therefore only adds matches: ``hunter2 NOT test`` must not spare a line of /test/app.log.
+
+The pieces of a split line are judged together. A term holds if it matches the joined line or one of
+the pieces, and the operators combine these results. ``NOT ann`` thus spares all pieces of Ann's
+line, and ``hunter2`` finds ``hun`` at the end of one piece and ``ter2`` at the start of the next.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from enum import IntEnum
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from millstream_server.logs.line.fields import STREAM_HEADER, Line
+from millstream_server.logs.line.split_lines import SPLIT_HEADER
+from millstream_server.sealing.columns.cells import Table, Verdict
+from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
+from millstream_server.search.language.plans import ERASURE_PREFIX
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import AllOf, AnyOf, Condition, Not, Term
+
+_OWN_HEADERS = (STREAM_HEADER, SPLIT_HEADER)
+# These lines have nothing in common, so a term that matches both is true of nearly any line.
+_UNRELATED_LINES = ("x", b"q"), ("y", b"7")
+
+
+class Reach(IntEnum):
+    """The places in which text is found. Each reach includes the ones before it."""
+
+    SEARCH = 0
+    HEADERS = 1
+    ANYWHERE = 2
+    #: Stands for a term that matches with no reach.
+    NOWHERE = 3
+
+
+class LineContent(NamedTuple):
+    """A record, or the joined pieces of a line."""
+
+    key: bytes | None
+    value: bytes | None
+    headers: Sequence[tuple[str, bytes | None]]
+
+
+class ErasureQuery:
+    """As a ``Term``, it matches with the widest reach, so one scan also finds further records."""
+
+    def __init__(self, query: str, *, anywhere: bool) -> None:
+        """Raises QueryError."""
+        term = parse_query(query)
+        if term is None:
+            raise QueryError("the query is empty", 0)
+        self._term = term
+        self._leaves = list(_leaves_of(term))
+        #: The reach of the erasure.
+        self.reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
+        #: The query for a scan, which ``of_plan`` reads.
+        self.plan = erasure_plan(query, anywhere=anywhere)
+
+    @classmethod
+    def of_plan(cls, plan: str) -> "ErasureQuery":
+        """Return the query of ``erasure_plan``. Raises QueryError."""
+        reach, _, query = plan.removeprefix(ERASURE_PREFIX).partition(" ")
+        return cls(query, anywhere=reach == Reach.ANYWHERE.name)
+
+    def matches(self, line: Line) -> bool:
+        """True if an erasure with the widest reach would remove a line."""
+        return self._matches_within(line, Reach.ANYWHERE)
+
+    def erases(self, line: Line) -> bool:
+        """True if this erasure removes a line."""
+        return self._matches_within(line, self.reach)
+
+    def _matches_within(self, line: Line, reach: Reach) -> bool:
+        readings = _Readings(line)
+        return _holds(self._term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
+
+    def reaches_in(self, topic: str, pieces: Sequence[LineContent]) -> bytes:
+        """Return the narrowest reach with which each term matches consecutive pieces of a line."""
+        joined = pieces[0]._replace(value=b"".join(piece.value or b"" for piece in pieces))
+        whole = _Readings(Line(topic, *joined))
+        reaches = [whole.reach(leaf) for leaf in self._leaves]
+        # A term such as user==="" matches a piece only because another piece has the field.
+        empty = Line(topic, None, None, ())
+        numbers = [number for number, leaf in enumerate(self._leaves) if not leaf.matches(empty)]
+        for piece in pieces:
+            readings = _Readings(Line(topic, *piece))
+            for number in numbers:
+                if reaches[number] != Reach.SEARCH:
+                    reaches[number] = min(reaches[number], readings.reach(self._leaves[number]))
+        return bytes(reaches)
+
+    def holds_for(self, reaches: bytes, reach: Reach) -> bool:
+        """True if a line with this result of ``reaches_in`` matches within a reach."""
+        reach_of = dict(zip(self._leaves, reaches, strict=True))
+        return _holds(self._term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
+
+    def decide(self, table: Table) -> Verdict:
+        """See ``Term``. Columns decide only conditions on fields, which have no reach."""
+        return self._term.decide(table)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        """See ``Term``."""
+        return self._term.matched_texts(line)
+
+    def required(self) -> Required:
+        """See ``Term``. Needles and the search index cover keys and all parts of headers."""
+        return self._term.required()
+
+    def conditions(self) -> Iterator[Condition]:
+        """See ``Term``."""
+        return self._term.conditions()
+
+
+def erasure_plan(query: str, *, anywhere: bool) -> str:
+    """Return the text that makes a scan use an ``ErasureQuery``."""
+    reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
+    return f"{ERASURE_PREFIX}{reach.name} {query}"
+
+
+def has_vacuous_term(query: str) -> bool:
+    """True if a term is blank or matches any line, as when a script inserts an empty variable. Such
+    a term widens an erasure, or cancels it after NOT. Raises QueryError."""
+    term = parse_query(query)
+    if term is None or has_blank_value(query):
+        return True
+    lines = [Line(topic, None, value, ()) for topic, value in _UNRELATED_LINES]
+    return any(all(map(leaf.matches, lines)) for leaf in _leaves_of(term))
+
+
+def _leaves_of(term: Term) -> Iterator[Term]:
+    if isinstance(term, Not):
+        yield from _leaves_of(term.term)
+    elif isinstance(term, AllOf | AnyOf):
+        for part in term.terms:
+            yield from _leaves_of(part)
+    else:
+        yield term
+
+
+def _holds(
+    term: Term, reach: Reach, matches: Callable[[Term, Reach], bool], *, is_negated: bool = False
+) -> bool:
+    """Combine the results of ``matches`` for the leaves of a term."""
+    if isinstance(term, Not):
+        return not _holds(term.term, reach, matches, is_negated=not is_negated)
+    if isinstance(term, AllOf | AnyOf):
+        results = (_holds(part, reach, matches, is_negated=is_negated) for part in term.terms)
+        return all(results) if isinstance(term, AllOf) else any(results)
+    return matches(term, Reach.SEARCH if is_negated else reach)
+
+
+class _Readings:
+    """A line as each reach sees it."""
+
+    def __init__(self, line: Line) -> None:
+        self._line = line
+
+    def reach(self, leaf: Term, limit: Reach = Reach.ANYWHERE) -> Reach:
+        """Return the narrowest reach, up to a limit, with which a term matches."""
+        if leaf.matches(self._line):
+            return Reach.SEARCH
+        if any(leaf.conditions()):
+            return Reach.NOWHERE
+        if limit >= Reach.HEADERS and leaf.matches(self._headers):
+            return Reach.HEADERS
+        if limit >= Reach.ANYWHERE and leaf.matches(self._anywhere):
+            return Reach.ANYWHERE
+        return Reach.NOWHERE
+
+    @cached_property
+    def _headers(self) -> Line:
+        return _Texts(self._line.labels())
+
+    @cached_property
+    def _anywhere(self) -> Line:
+        line = self._line
+        texts = [line.text]
+        texts += _names_in([layer.fields for layer in line.layers])
+        texts += (name for name, _ in line.headers if name not in _OWN_HEADERS)
+        if line.key:
+            key = Line(line.topic, None, line.key, ())
+            texts += (key.text, *key.texts())
+        return _Texts(texts)
+
+
+class _Texts(Line):
+    """A line without fields, in which words are searched in the given texts."""
+
+    __slots__ = ("_texts",)
+
+    def __init__(self, texts: list[str]) -> None:
+        super().__init__("", None, None, ())
+        self._texts = texts
+
+    def texts(self) -> Iterator[str]:
+        return iter(self._texts)
+
+
+def _names_in(root: Any) -> Iterator[str]:
+    """Yield the names of nested fields, which escapes may hide in the text of the line."""
+    pending = [root]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, dict):
+            yield from value
+            pending += value.values()
+        elif isinstance(value, list):
+            pending += value

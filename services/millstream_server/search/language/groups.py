@@ -1,0 +1,77 @@
+"""The groups in which a line is counted, and the term that finds the lines of a group.
+
+``field=value`` also accepts other readings of a line, such as a value with the punctuation after
+it, or a time in another notation. A count cannot list all of these, so it has a stricter term.
+"""
+
+from collections.abc import Iterator
+
+from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+from millstream_server.sealing.columns.cells import Readings, Table, Verdict
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import Condition, Equals, Exists
+from millstream_server.search.language.values import (
+    ABBREVIATION_LENGTH,
+    abbreviated,
+    digest,
+    is_abbreviated,
+    quoted_name,
+    quoted_value,
+)
+
+
+def labels_of(field: Field, line: Line) -> list[str]:
+    """Return the distinct values under which a line counts. A missing field counts as empty."""
+    if field.is_level and (rank := line_rank(line, field)[0]) is not None:
+        return [LEVELS[rank][0].upper()]
+    texts = field.shown_texts(line)
+    if len(texts) <= 1:
+        return [label_for(texts[0]) if texts else ""]
+    return [label_for(text) for text in {digest(text): text for text in texts}.values()]
+
+
+def label_of(cell: Readings) -> str:
+    """Return the only result of ``labels_of`` for a line with this cell."""
+    return label_for(cell.value or "")
+
+
+def condition_for(field: Field, label: str) -> str:
+    """Return the term that finds exactly the lines that count under a label."""
+    sign = "=" if field.is_level and rank_of(label) is not None else "==="
+    return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
+
+
+class InGroup:
+    """``field===label``"""
+
+    def __init__(self, field: Field, label: str) -> None:
+        self._field = field
+        rank = rank_of(label) if field.is_level else None
+        self._label = label if rank is None else LEVELS[rank][0]
+        self._digest = digest(self._label)
+
+    def matches(self, line: Line) -> bool:
+        return self._digest in map(digest, labels_of(self._field, line))
+
+    def decide(self, table: Table) -> Verdict:
+        return table.test(self._field.name, lambda cell: digest(label_of(cell)) == self._digest)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return (text for text in self._field.shown_texts(line) if digest(text) == self._digest)
+
+    def required(self) -> Required:
+        if not self._label or self._field.is_level:
+            return ()
+        if is_abbreviated(self._label):
+            return Exists(self._field).required()
+        return Equals(self._field, self._label).required()
+
+    def conditions(self) -> Iterator[Condition]:
+        yield Condition(self._field, "text")
+
+
+def label_for(text: str) -> str:
+    """Return a value, abbreviated if a response could not hold it."""
+    fits = len(text) <= ABBREVIATION_LENGTH and without_surrogates(text) == text
+    return text if fits else abbreviated(text)

@@ -1,0 +1,399 @@
+"""Parses a query.
+
+::
+
+    query   = all { "OR" all }
+    all     = unary { [ "AND" ] unary }
+    unary   = "NOT" unary | "(" query ")" | field operator value | list | JSON | value
+    list    = name "in" "(" value "," value { "," value } ")"
+    field   = name | quoted
+    value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
+
+In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
+A list and a piece of JSON can also be text from a line, so they find that text as well.
+"""
+
+import operator
+import re
+
+from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.levels import rank_of
+from millstream_server.search.language import foreign_syntax
+from millstream_server.search.language.groups import InGroup
+from millstream_server.search.language.numbers import number_in
+from millstream_server.search.language.pasted_json import (
+    HasMember,
+    PastedJson,
+    pasted_json_at,
+)
+from millstream_server.search.language.screen_text import or_screen_text
+from millstream_server.search.language.terms import (
+    AllOf,
+    AnyOf,
+    Compares,
+    ComparesLevel,
+    Comparison,
+    Equals,
+    EqualsAbbreviated,
+    EqualsTime,
+    Exists,
+    InStatusClass,
+    MatchesPattern,
+    MatchesWildcards,
+    Not,
+    Term,
+    Words,
+)
+from millstream_server.search.language.time_values import instant_in
+from millstream_server.search.language.values import is_abbreviated
+
+_QUERY_LENGTH_MAX = 8192
+_TERMS_MAX = 200
+_DEPTH_MAX = 32
+_HINTS_MAX = 5
+_PATTERNS_MAX = 8
+_PATTERN_LENGTH_MAX = 1000
+# RE2 takes up to a millisecond to parse each of these, and does so on the broker's event loop.
+_UNICODE_CLASSES_MAX = 32
+
+_SPACE = re.compile(r"\s*")
+_KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
+_NAME = re.compile(r"[\w@][\w.@/-]*+")
+_OPERATOR = re.compile(r"\s*+(===|==|=|!=|<=|>=|<|>|~|!~)\s*")
+_ITEM = re.compile(r"""\"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|[^\s,()"']++""")
+_LIST = re.compile(
+    rf"({_NAME.pattern})\s++(?:in|IN)\s*+"
+    rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"
+)
+_STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
+_QUOTES = "\"'"
+_COMPARISONS: dict[str, Comparison] = {
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+class QueryError(ValueError):
+    """The query is invalid. ``position`` is the number of characters before the error."""
+
+    def __init__(self, problem: str, position: int) -> None:
+        super().__init__(f"column {position + 1}: {problem}")
+        self.problem = problem
+        self.position = position
+
+
+def parse_query(text: str) -> Term | None:
+    """Return the query, or None if it is empty. Raises QueryError."""
+    return _Parser(text).parse()
+
+
+def hints_about(text: str) -> list[foreign_syntax.Hint]:
+    """Return the hints about a query, beginning with those about negated terms. Raises
+    QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return sorted(dict.fromkeys(parser.hints), key=lambda hint: not hint.is_negated)[:_HINTS_MAX]
+
+
+def required_terms(text: str) -> list[tuple[str, Term]]:
+    """Return the outermost terms with their texts, or nothing if OR joins any of them. Raises
+    QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.alternatives[0] if len(parser.alternatives) == 1 else []
+
+
+def has_exact_terms(text: str) -> bool:
+    """True if a query has ``@pattern`` or ``===``. Version 0.3.0 accepts both, with another
+    meaning. Raises QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.has_exact_terms
+
+
+def has_blank_value(text: str) -> bool:
+    """True if a term's text, value or expression has only whitespace or wildcards. ``field=*`` is
+    not such a term. Raises QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.has_blank_value
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._at = 0
+        self._terms = 0
+        self._patterns = 0
+        self._unicode_classes = 0
+        self._negations = 0
+        self.has_exact_terms = False
+        self.has_blank_value = False
+        self.hints: list[foreign_syntax.Hint] = []
+        #: For each side of the outermost OR, its terms with their texts.
+        self.alternatives: list[list[tuple[str, Term]]] = []
+
+    def parse(self) -> Term | None:
+        if len(self._text) > _QUERY_LENGTH_MAX:
+            problem = f"a query has at most {_QUERY_LENGTH_MAX} characters"
+            raise QueryError(problem, _QUERY_LENGTH_MAX)
+        if not self._text.strip():
+            return None
+        self._hint(advice := foreign_syntax.hint_about_pasted_line(self._text))
+        try:
+            query = self._any_of(0)
+            if self._next():
+                raise QueryError("this parenthesis was not opened", self._at)
+        except QueryError as error:
+            if advice is None:
+                raise
+            raise QueryError(f"{error.problem}. {advice}", error.position) from None
+        return query
+
+    def _next(self) -> str:
+        """Skip spaces. Return the next keyword or character, or an empty string at the end."""
+        self._take(_SPACE)
+        keyword = _KEYWORD.match(self._text, self._at)
+        return keyword[1] if keyword else self._text[self._at : self._at + 1]
+
+    def _take(self, pattern: re.Pattern[str]) -> re.Match[str] | None:
+        if found := pattern.match(self._text, self._at):
+            self._at = found.end()
+        return found
+
+    def _skip(self, token: str) -> bool:
+        if found := self._next() == token:
+            self._at += len(token)
+        return found
+
+    def _any_of(self, depth: int) -> Term:
+        terms = [self._all_of(depth)]
+        while self._skip("OR"):
+            terms.append(self._all_of(depth))
+        return terms[0] if len(terms) == 1 else AnyOf(terms)
+
+    def _all_of(self, depth: int) -> Term:
+        spelled = [self._spelled_unary(depth)]
+        while self._next() not in ("", ")", "OR"):
+            self._skip("AND")
+            spelled.append(self._spelled_unary(depth))
+        if not depth:
+            self.alternatives.append(spelled)
+        terms = [term for _, term in spelled]
+        return terms[0] if len(terms) == 1 else AllOf(terms)
+
+    def _spelled_unary(self, depth: int) -> tuple[str, Term]:
+        start, term = self._at, self._unary(depth)
+        return self._text[start : self._at].strip(), term
+
+    def _unary(self, depth: int) -> Term:
+        token, start = self._next(), self._at
+        if depth > _DEPTH_MAX:
+            raise QueryError(f"a query is nested at most {_DEPTH_MAX} levels deep", start)
+        if token in ("", ")", "AND", "OR"):
+            where = f"before {token}" if token else "at the end"
+            raise QueryError(f"a word or a condition is missing {where}", start)
+        if self._skip("NOT"):
+            self._negations += 1
+            term = self._unary(depth + 1)
+            self._negations -= 1
+            return Not(term)
+        if self._skip("("):
+            term = self._any_of(depth + 1)
+            if not self._skip(")"):
+                raise QueryError("this parenthesis is not closed", start)
+            return term
+        self._count_terms(1, start)
+        return self._term()
+
+    def _count_terms(self, count: int, start: int) -> None:
+        self._terms += count
+        if self._terms > _TERMS_MAX:
+            raise QueryError(f"a query has at most {_TERMS_MAX} terms", start)
+
+    def _term(self) -> Term:
+        start = self._at
+        if found := _OPERATOR.match(self._text, start):
+            raise QueryError(
+                f"a field name is missing before {found[1]}; to search for this text, quote it",
+                start,
+            )
+        if problem := foreign_syntax.mistake_at(self._text, start):
+            raise QueryError(problem, start)
+        if found := _LIST.match(self._text, start):
+            return self._list(found)
+        if pasted := self._json_at(self._text, start):
+            self._at = pasted.end
+            text = self._text[start : pasted.end]
+            phrases = [Words(form.split("*")) for form in (text, text.replace('"', ""))]
+            return AnyOf([self._members(pasted), *phrases])
+        self._hint(habit := foreign_syntax.hint_at(self._text, start))
+        name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
+        if name and (found := self._take(_OPERATOR)):
+            if name == "@pattern" and found[1] in ("=", "==", "===", "!="):
+                return self._template(Field(name), found[1])
+            return self._condition(Field(name), found[1])
+        self._at = start
+        is_quoted, pieces = self._at_quote(), self._pieces()
+        self._note_blank(pieces)
+        if not is_quoted:
+            is_between = self._terms > 1 and self._next() not in ("", ")")
+            self._hint(
+                habit
+                or foreign_syntax.hint_about_word("*".join(pieces), is_between_terms=is_between)
+            )
+        elif (pasted := self._json_at(pieces[0], 0)) and pasted.end == len(pieces[0]):
+            return AnyOf([self._members(pasted), Words(pieces)])
+        return or_screen_text(Words(pieces), pieces)
+
+    def _json_at(self, text: str, start: int) -> PastedJson | None:
+        pasted = pasted_json_at(text, start)
+        if pasted and self._terms + len(pasted.values) > _TERMS_MAX:
+            self._hint("The JSON has too many values, so it is searched as text. Paste fewer.")
+            return None
+        return pasted
+
+    def _members(self, pasted: PastedJson) -> Term:
+        self._terms += len(pasted.values) - 1
+        self._note_blank([value for _, value in pasted.values])
+        return AllOf([HasMember(name, value) for name, value in pasted.values])
+
+    def _list(self, found: re.Match[str]) -> Term:
+        field, terms = Field(found[1]), []
+        items = list(_ITEM.finditer(self._text, *found.span(2)))
+        self._count_terms(len(items) - 1, found.start())
+        for item in items:
+            self._at = item.start()
+            is_quoted = self._at_quote()
+            pieces = [self._quoted()] if is_quoted else item[0].split("*")
+            terms.append(self._equality(field, is_quoted, pieces))
+        self._at = found.end()
+        return AnyOf([*terms, Words(found[0].split("*"))])
+
+    def _note_blank(self, pieces: list[str]) -> None:
+        self.has_blank_value |= not "".join(pieces).strip()
+
+    def _hint(self, text: str | None) -> None:
+        if text is not None:
+            self.hints.append(foreign_syntax.Hint(text, is_negated=self._negations > 0))
+
+    def _condition(self, field: Field, sign: str) -> Term:
+        if self._next() in ("", ")", "AND", "OR", "NOT"):
+            raise QueryError(f"a value is missing after {sign}", self._at)
+        if sign == "===":
+            self.has_exact_terms = True
+            return InGroup(field, "*".join(self._pieces()))
+        if sign in _COMPARISONS:
+            return self._comparison(field, _COMPARISONS[sign])
+        is_negated = sign.startswith("!")
+        self._negations += is_negated
+        if sign.endswith("~"):
+            term = self._pattern(field)
+        else:
+            term = self._equality(field, self._at_quote(), self._pieces())
+        self._negations -= is_negated
+        return Not(term) if is_negated else term
+
+    def _template(self, field: Field, sign: str) -> Term:
+        # Only a broker that receives this term needs to compile the expressions for masking.
+        from millstream_server.search.language.templates import HasTemplate
+
+        self.has_exact_terms = True
+        start, term = self._at, self._condition(field, sign.removeprefix("!"))
+        self._at = start
+        term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
+        return Not(term) if sign == "!=" else term
+
+    def _equality(self, field: Field, is_quoted: bool, pieces: list[str]) -> Term:
+        if pieces == ["", ""]:
+            return Exists(field)
+        self._note_blank(pieces)
+        if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
+            return ComparesLevel(field, operator.eq, rank)
+        if not is_quoted:
+            hint = foreign_syntax.hint_about_value(field.name, "*".join(pieces))
+            if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
+                hint = hint or foreign_syntax.hint_about_level(pieces[0])
+            self._hint(hint)
+        if field.name == "path":
+            self._hint(foreign_syntax.hint_about_path("*".join(pieces)))
+        if len(pieces) > 1:
+            return or_screen_text(MatchesWildcards(field, pieces), pieces, field)
+        [value] = pieces
+        if not is_quoted and _STATUS_CLASS.fullmatch(value):
+            return InStatusClass(field, value[0])
+        if times_ns := instant_in(value):
+            return EqualsTime(field, value, times_ns)
+        if is_abbreviated(value):
+            return EqualsAbbreviated(field, value)
+        return or_screen_text(Equals(field, value), pieces, field)
+
+    def _comparison(self, field: Field, compare: Comparison) -> Term:
+        start = self._at
+        is_quoted = self._at_quote()
+        value = self._quoted() if is_quoted else self._unquoted()
+        if not is_quoted and (problem := foreign_syntax.mistake_in_bound(value)):
+            raise QueryError(problem, start)
+        if not field.is_level or number_in(value) is not None:
+            return Compares(field, compare, value)
+        if (rank := rank_of(value)) is None:
+            raise QueryError(
+                f"{value!r} is not a level; the levels are {foreign_syntax.LEVEL_NAMES}", start
+            )
+        return ComparesLevel(field, compare, rank)
+
+    def _pattern(self, field: Field) -> Term:
+        start = self._at
+        pattern = self._quoted(is_pattern=True) if self._at_quote() else self._unquoted()
+        self._patterns += 1
+        if self._patterns > _PATTERNS_MAX or len(pattern) > _PATTERN_LENGTH_MAX:
+            raise QueryError(
+                f"a query has at most {_PATTERNS_MAX} regular expressions, each of at most "
+                f"{_PATTERN_LENGTH_MAX} characters",
+                start,
+            )
+        self._unicode_classes += pattern.replace("\\\\", "").lower().count("\\p")
+        if self._unicode_classes > _UNICODE_CLASSES_MAX:
+            raise QueryError(
+                f"a query has at most {_UNICODE_CLASSES_MAX} Unicode classes such as \\pL", start
+            )
+        try:
+            return MatchesPattern(field, pattern)
+        except ValueError as error:
+            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
+
+    def _pieces(self) -> list[str]:
+        """Read a value, and split it at its wildcards."""
+        return [self._quoted()] if self._at_quote() else self._unquoted().split("*")
+
+    def _at_quote(self) -> bool:
+        return self._text[self._at] in _QUOTES
+
+    def _quoted(self, *, is_pattern: bool = False) -> str:
+        """Read a quoted text. A backslash escapes only the quote and another backslash. A regular
+        expression keeps its backslashes, because RE2 interprets them."""
+        text, start = self._text, self._at
+        quote, characters, at = text[start], [], start + 1
+        while at < len(text) and text[at] != quote:
+            if text[at] == "\\" and text[at + 1 : at + 2] in (quote, "\\"):
+                characters.append("\\" if is_pattern else "")
+                at += 1
+            characters.append(text[at])
+            at += 1
+        if at == len(text):
+            raise QueryError("this quote is not closed", start)
+        self._at = at + 1
+        self._note_blank(characters)
+        return "".join(characters)
+
+    def _unquoted(self) -> str:
+        text, start, depth = self._text, self._at, 0
+        while self._at < len(text) and not (character := text[self._at]).isspace():
+            if text[self._at - 1 : self._at] != "\\" or self._at == start:
+                depth += (character == "(") - (character == ")")
+            if depth < 0:
+                break
+            self._at += 1
+        return text[start : self._at]

@@ -1,0 +1,90 @@
+"""Reads a piece of a JSON line that was pasted into a query: an object, or one of its members."""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from millstream_server.logs.line.fields import Field, Line, as_text
+from millstream_server.sealing.columns.cells import Table, Verdict
+from millstream_server.search.language.terms import Condition, Equals
+
+_JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)
+_KEY = re.compile(r'(?:\{\s*+)?("(?:[^"\\]|\\.)++")\s*+:\s*+')
+# A selection often includes the punctuation after the last value.
+_END = re.compile(r'[}\]]*+(?:,(?=")|,?(?![^\s)]))')
+
+
+class PastedJson(NamedTuple):
+    """The values of a piece of JSON under their dotted names, and the position after it."""
+
+    values: list[tuple[str, str]]
+    end: int
+
+
+class HasMember(Equals):
+    """``"name": value``. A pasted piece lacks the keys around it, so it matches at any depth."""
+
+    def __init__(self, name: str, value: str) -> None:
+        super().__init__(_FieldAtAnyDepth(name), value)
+
+    def decide(self, table: Table) -> Verdict:
+        """Decide nothing, because a column lacks the values at other depths."""
+        return table.undecided()
+
+    def conditions(self) -> Iterator[Condition]:
+        """Yield nothing, because a matching line need not have a field of this name."""
+        return iter(())
+
+
+class _FieldAtAnyDepth(Field):
+    def texts(self, line: Line) -> list[str]:
+        texts, whole = super().texts(line), f"{self.name}."
+        # Each value comes with the ends of the name that remain after the keys above it.
+        pending: list[tuple[Any, list[str]]] = [(layer.fields, []) for layer in line.layers]
+        while pending:
+            value, ends = pending.pop()
+            if isinstance(value, dict):
+                for key, inner in value.items():
+                    step = f"{key}."
+                    rests = [end[len(step) :] for end in (whole, *ends) if end.startswith(step)]
+                    pending.append((inner, rests))
+            elif isinstance(value, list):
+                pending += [(element, ends) for element in value]
+            elif "" in ends:
+                texts.append(as_text(value))
+        return texts
+
+
+def pasted_json_at(text: str, start: int) -> PastedJson | None:
+    """Return the consecutive members that begin at ``start``, or None if there is no such JSON."""
+    values: list[tuple[str, str]] = []
+    end = at = start
+    while key := _KEY.match(text, at):
+        try:
+            value, at = _JSON.raw_decode(text, key.end())
+            leaves = list(_leaves(_JSON.decode(key[1]), value))
+        except (ValueError, RecursionError):
+            break
+        closing = _END.match(text, at)
+        if not closing or not all(name.isprintable() for name, _ in leaves):
+            break
+        values += leaves
+        end = closing.end()
+        rest = text[end:].lstrip()
+        at = len(text) - len(rest)
+        if not closing[0].endswith(","):
+            end = at + 1 if rest.startswith("}") else end
+            break
+    return PastedJson(values, end) if values else None
+
+
+def _leaves(name: str, value: Any) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _leaves(f"{name}.{key}", inner)
+    elif isinstance(value, list):
+        for element in value:
+            yield from _leaves(name, element)
+    else:
+        yield name, value if isinstance(value, str) else json.dumps(value)

@@ -1,0 +1,74 @@
+r"""Finds text that was pasted from a screen, which shows some characters as escapes such as ``\t``.
+
+A screen does not escape backslashes, so each escape may also stand for itself, as in ``C:\temp``.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import Any
+
+from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.folding import fold, unfolded
+from millstream_server.sealing.columns.cells import Table, Verdict
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import AnyOf, Condition, Term
+
+_ESCAPE = re.compile(r"(\\[tnr]|\\x[0-7][0-9a-f]|(?:\\x[89a-f][0-9a-f])+|\\u[0-9a-f]{4}| ↵ )")
+_NAMED = {r"\t": "\t", r"\n": "\n", r"\r": "\r", " ↵ ": "\r?\n"}
+
+
+def or_screen_text(term: Term, pieces: Sequence[str], field: Field | None = None) -> Term:
+    """Extend a term for words, or for a field's value, if its pieces contain escapes."""
+    has_escapes = any(map(_ESCAPE.search, pieces))
+    return AnyOf([term, _ScreenText(pieces, field)]) if has_escapes else term
+
+
+class _ScreenText:
+    def __init__(self, pieces: Sequence[str], field: Field | None) -> None:
+        # In each piece, plain text and escapes alternate.
+        self._pieces = [_ESCAPE.split(piece) for piece in pieces]
+        self._field = field
+
+    @cached_property
+    def _compiled(self) -> Any:
+        import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
+        pattern = ".*?".join(
+            "".join(
+                f"(?:{re.escape(part)}|{_pattern_for(part)})"
+                if index % 2
+                else re.escape(fold(part))
+                for index, part in enumerate(parts)
+            )
+            for parts in self._pieces
+        )
+        return re2.compile(f"(?s)^{pattern}$" if self._field else f"(?s){pattern}")
+
+    def matches(self, line: Line) -> bool:
+        return next(self.matched_texts(line), None) is not None
+
+    def decide(self, table: Table) -> Verdict:
+        return table.undecided()
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        texts = self._field.texts(line) if self._field else line.texts()
+        for text in map(without_surrogates, texts):
+            if found := self._compiled.search(folded := fold(text)):
+                yield unfolded(text, folded, found.group())
+
+    def required(self) -> Required:
+        return [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
+
+    def conditions(self) -> Iterator[Condition]:
+        return iter(())
+
+
+def _pattern_for(escape: str) -> str:
+    """Return a regular expression for the characters that an escape stands for."""
+    if escape in _NAMED:
+        return _NAMED[escape]
+    text = "".join(chr(int(code[1:], 16)) for code in escape.split("\\")[1:])
+    pattern = re.escape(fold(without_surrogates(text)))
+    # Queries read the bytes that are not valid UTF-8 as replacement characters.
+    return f"{pattern}|\ufffd+" if escape[1] == "x" and not text.isascii() else pattern

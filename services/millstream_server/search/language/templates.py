@@ -1,0 +1,66 @@
+"""The term that finds the lines of a log pattern."""
+
+import re
+from collections.abc import Iterator
+
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.patterns.novelty import without_names
+from millstream_server.logs.patterns.signatures import Signature, signature_of
+from millstream_server.logs.patterns.words import Phrase
+from millstream_server.sealing.columns.cells import Table, Verdict
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import Condition, Term
+from millstream_server.search.language.values import quoted_value
+
+_SPELLED = re.compile(r"[^\W\d_]{3,}")
+_CLUES_MAX = 3
+
+
+def template_condition(text: str, *, is_exact: bool) -> str:
+    """Return the term for a template, or for exactly one signature's text."""
+    return f"@pattern{'===' if is_exact else '='}{quoted_value(text)}"
+
+
+def level_condition(level: str) -> str:
+    """Return the term for the lines with a signature's level."""
+    return f"level={level.lower()}" if level else "NOT level>=trace"
+
+
+def condition_for_id(signature: Signature) -> str:
+    """Return a query that finds all lines with the ``pattern_id`` of a signature."""
+    level, text = without_names(signature)
+    return f"{level_condition(level)} {template_condition(text, is_exact=False)}"
+
+
+class HasTemplate:
+    """``@pattern=template``, or ``@pattern===text`` for exactly one signature's text. Both also
+    match a line's own field of that name, through the term ``on_field``."""
+
+    def __init__(self, text: str, on_field: Term, *, is_exact: bool) -> None:
+        self._text = text
+        self._template = None if is_exact else Phrase.of(text)
+        self._on_field = on_field
+
+    def matches(self, line: Line) -> bool:
+        signature = signature_of(line)
+        if signature.text == self._text:
+            return True
+        template = None if signature.is_exception else self._template
+        if template and template.covers(Phrase.of(signature.text)):
+            return True
+        return self._on_field.matches(line)
+
+    def decide(self, table: Table) -> Verdict:
+        return table.undecided()
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return self._on_field.matched_texts(line)
+
+    def required(self) -> Required:
+        if self._text.startswith("{"):  # A format may have renamed the members of the object.
+            return ()
+        words = sorted(dict.fromkeys(_SPELLED.findall(self._text)), key=len, reverse=True)
+        return [[word, "@pattern"] for word in words[:_CLUES_MAX]]
+
+    def conditions(self) -> Iterator[Condition]:
+        return iter(())

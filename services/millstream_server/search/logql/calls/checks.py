@@ -1,0 +1,73 @@
+"""Finds the reasons why a query would miss lines, before any of its searches runs."""
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+from millstream_server.logs.line.streams import EXTRACTED, TOPIC
+from millstream_server.runtime.rpc.access import topics
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.searching import topic_selection
+from millstream_server.search.logql.pipeline.stages import may_change
+from millstream_server.search.logql.syntax import tree
+
+_HIDDEN_FIELD = (
+    f"The label {TOPIC} is the Millstream topic that stores a line. To filter or group by a parsed "
+    f"field with that name, use {TOPIC}{EXTRACTED}."
+)
+
+
+async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str]:
+    """Return warnings for the response. Raises ServiceError if a tenant or a selector names a topic
+    that the caller may not read, whether or not it exists."""
+    caller, warnings = context.caller, []
+    await caller.access.check(topics(context.tenant_topics))
+    for query, is_grouped in chain.from_iterable(map(_log_queries, queries)):
+        named = [
+            matcher.value
+            for matcher in query.matchers
+            if (matcher.name, matcher.operator) == (TOPIC, "=") and matcher.value
+        ]
+        await caller.access.check(topics(named))
+        if not (named or context.tenants):
+            warnings += await context.searches.access_hints(
+                caller, *topic_selection(context, query)
+            )
+        if _uses_hidden_field(query.stages, is_grouped):
+            warnings.append(_HIDDEN_FIELD)
+    return list(dict.fromkeys(warnings))
+
+
+def _log_queries(
+    node: tree.Query, *groupings: tree.Grouping | None
+) -> Iterator[tuple[tree.LogQuery, bool]]:
+    """Yield each log query with all its filters, and whether a grouping of it lists ``topic``."""
+    match node:
+        case tree.LogQuery():
+            yield node, any(grouping and TOPIC in grouping.names for grouping in groupings)
+        case tree.RangeAggregation():
+            stages = node.query.stages + (node.unwrap.filters if node.unwrap else ())
+            query = tree.LogQuery(node.query.matchers, stages)
+            yield from _log_queries(query, node.grouping, *groupings)
+        case tree.VectorAggregation():
+            yield from _log_queries(node.operand, node.grouping, *groupings)
+        case tree.BinaryOperation():
+            for operand in (node.left, node.right):
+                yield from _log_queries(operand, node.matching, *groupings)
+
+
+def _uses_hidden_field(stages: Iterable[tree.Stage], is_grouped: bool) -> bool:
+    """True if the stored label ``topic`` is used after a parser that may find such a field."""
+    is_parsed = False
+    for stage in stages:
+        if may_change(stage, TOPIC, is_present=True):
+            return False
+        if is_parsed and _filters_topic(stage):
+            return True
+        is_parsed |= may_change(stage, TOPIC, is_present=False)
+    return is_parsed and is_grouped
+
+
+def _filters_topic(stage: tree.Stage) -> bool:
+    if isinstance(stage, tree.Junction):
+        return any(map(_filters_topic, stage.filters))
+    return isinstance(stage, tree.Matcher | tree.Comparison) and stage.name == TOPIC

@@ -1,0 +1,91 @@
+"""Returns the lines of a log query, or follows them."""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import NamedTuple
+
+from msgspec import msgpack
+
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.searching import failures_in, search
+from millstream_server.search.logql.lines.entry import Entry
+from millstream_server.search.logql.lines.times import Times
+from millstream_server.search.logql.syntax.tree import LogQuery
+
+_RESULT_MIB_MAX = 32
+_decode_entry = msgpack.Decoder(Entry).decode
+
+
+class Lines(NamedTuple):
+    """Entries, and the reasons why others may be missing."""
+
+    entries: list[Entry]
+    warnings: list[str]
+
+
+async def query_lines(
+    context: QueryContext,
+    query: LogQuery,
+    start_ns: int,
+    end_ns: int,
+    *,
+    limit: int,
+    backward: bool,
+) -> Lines:
+    """Return the first lines of [start, end) in the given direction. Raises ServiceError."""
+    if start_ns >= end_ns or not limit:
+        return Lines([], [])
+    # One more line shows whether the limit separates lines with the same time.
+    options = search_pb.SearchRequest(limit=limit + 1, newest_first=backward)
+    times = Times(start_ns, end_ns, options.limit, backward=backward)
+    async with aclosing(search(context, query, times.ms, times, options)) as responses:
+        (entries, warnings), _ = await _stored_lines(responses)
+    if len(entries) > limit and entries.pop().time_ns == entries[-1].time_ns:
+        warnings.append(
+            f"The limit of {limit} omits lines with the same timestamp as the last line, so paging "
+            "by time skips them. Raise the limit or narrow the query."
+        )
+    return Lines(entries, warnings)
+
+
+async def follow_lines(
+    context: QueryContext, query: LogQuery, start_ns: int, *, limit: int
+) -> AsyncGenerator[Lines, None]:
+    """Yield the newest stored lines, oldest first, and then the lines that arrive. A result may be
+    empty. Raises ServiceError."""
+    options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
+    times = Times(start_ns, None, limit, backward=True)
+    async with aclosing(search(context, query, times.ms, times, options)) as responses:
+        stored, response = await _stored_lines(responses)
+        yield Lines(stored.entries[::-1], stored.warnings)
+        del stored
+        while response is not None:
+            yield Lines(_entries_in(response), failures_in(response.progress))
+            response = await anext(responses, None)
+
+
+async def _stored_lines(
+    responses: AsyncGenerator[search_pb.SearchResponse, None],
+) -> tuple[Lines, search_pb.SearchResponse | None]:
+    """Return the stored lines, and the first response about new lines if the search follows."""
+    entries: list[Entry] = []
+    progress, size_bytes = search_pb.SearchProgress(), 0
+    async for response in responses:
+        if response.progress.following:
+            return Lines(entries, failures_in(progress)), response
+        size_bytes += sum(len(hit.record.value) for hit in response.hits)
+        if size_bytes > _RESULT_MIB_MAX << 20:
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the lines and their labels exceed {_RESULT_MIB_MAX} MiB; set a limit below "
+                f"{len(entries)}, or narrow the query",
+            )
+        entries += _entries_in(response)
+        progress = response.progress
+    return Lines(entries, failures_in(progress)), None
+
+
+def _entries_in(response: search_pb.SearchResponse) -> list[Entry]:
+    return [_decode_entry(hit.record.value) for hit in response.hits]

@@ -1,0 +1,86 @@
+"""Runs the searches for lists of labels, values and series on the broker that received the call.
+
+Time ranges are widened to whole milliseconds. Each function also returns warnings about the
+partitions that it could not search, and raises ServiceError.
+"""
+
+import asyncio
+import heapq
+from collections.abc import Callable, Collection, Iterable
+from itertools import islice
+from typing import TypeVar
+
+import msgspec
+
+from millstream_server.logs.line.fine_time import NANOS_PER_MS
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.searching import aggregate
+from millstream_server.search.logql.streams.listing import Listing, ListTotals
+from millstream_server.search.logql.syntax.tree import LogQuery
+
+T = TypeVar("T")
+_ITEMS_PER_STEP = 1000
+
+
+class IndexStats(msgspec.Struct, frozen=True):
+    """The size of a selection. ``chunks`` is the number of scans that found lines."""
+
+    streams: int
+    chunks: int
+    bytes: int
+    entries: int
+
+
+async def label_names(
+    context: QueryContext, selector: LogQuery | None, times_ns: range
+) -> tuple[list[str], list[str]]:
+    """Return the sorted label names of the selected streams, or of all streams."""
+    totals, warnings = await _listed(context, Listing("label names"), [selector], times_ns)
+    return await _sorted(totals.items, str), warnings
+
+
+async def label_values(
+    context: QueryContext, name: str, selector: LogQuery | None, times_ns: range
+) -> tuple[list[str], list[str]]:
+    """Return the sorted values of a label in the selected streams, or in all streams."""
+    totals, warnings = await _listed(context, Listing("label values", name), [selector], times_ns)
+    return await _sorted(totals.items, str), warnings
+
+
+async def series(
+    context: QueryContext, selectors: Collection[LogQuery], times_ns: range
+) -> tuple[list[dict[str, str]], list[str]]:
+    """Return the labels of each stream that any selector matches, or of all streams."""
+    totals, warnings = await _listed(context, Listing("series"), selectors or [None], times_ns)
+    return await _sorted(totals.items, msgspec.json.Decoder(dict[str, str]).decode), warnings
+
+
+async def index_stats(
+    context: QueryContext, selector: LogQuery, times_ns: range
+) -> tuple[IndexStats, list[str]]:
+    """Count the selected streams, their lines, and the bytes of those lines."""
+    totals, warnings = await _listed(context, Listing("streams"), [selector], times_ns)
+    return IndexStats(len(totals.items), totals.chunks, totals.size_bytes, totals.lines), warnings
+
+
+async def _listed(
+    context: QueryContext, listing: Listing, selectors: Iterable[LogQuery | None], times_ns: range
+) -> tuple[ListTotals, list[str]]:
+    totals, warnings = ListTotals(listing), []
+    times_ms = range(times_ns.start // NANOS_PER_MS, -(-times_ns.stop // NANOS_PER_MS))
+    for selector in dict.fromkeys(selectors):
+        warnings += await aggregate(context, selector or LogQuery(()), times_ms, totals)
+    return totals, list(dict.fromkeys(warnings))
+
+
+async def _sorted(items: Iterable[str], decode: Callable[[str], T]) -> list[T]:
+    """Sort and decode items in short steps of the event loop."""
+    unsorted, runs, result = iter(items), [], list[T]()
+    while run := sorted(islice(unsorted, _ITEMS_PER_STEP)):
+        runs.append(run)
+        await asyncio.sleep(0)
+    merged = heapq.merge(*runs)
+    while run := list(islice(merged, _ITEMS_PER_STEP)):
+        result += map(decode, run)
+        await asyncio.sleep(0)
+    return result

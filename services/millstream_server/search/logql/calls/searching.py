@@ -1,0 +1,76 @@
+"""Runs a selector and its pipeline as a search."""
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason
+from millstream_server.logs.line.streams import TOPIC
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
+from millstream_server.search.aggregation import Aggregation
+from millstream_server.search.language.plans import PLAN_PREFIX
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.pipeline.label_filters import acceptor_for
+from millstream_server.search.logql.syntax.printer import format_query
+from millstream_server.search.logql.syntax.tree import LogQuery
+
+_FAILURES_MAX = 10
+_OLD_LEADER = "its leader may need an upgrade to run this LogQL: "
+
+
+def plan_of(query: LogQuery) -> str:
+    """Return the query for scans. It lacks the matchers that the choice of topics satisfies."""
+    matchers = tuple(matcher for matcher in query.matchers if matcher.name != TOPIC)
+    return PLAN_PREFIX + format_query(LogQuery(matchers, query.stages))
+
+
+def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callable[[str], bool]]:
+    """Return a pattern for the topics of a query, and a test that their names must also pass."""
+    matchers = [matcher for matcher in query.matchers if matcher.name == TOPIC]
+    tests = list(map(acceptor_for, matchers))
+    if context.tenants:
+        tests.append(set(context.tenant_topics).__contains__)
+    names_topics = context.tenants or any(matcher.operator in ("=", "=~") for matcher in matchers)
+    return "*" if names_topics else LOG_TOPICS, lambda name: all(test(name) for test in tests)
+
+
+def search(
+    context: QueryContext,
+    query: LogQuery,
+    times_ms: tuple[int, int | None],
+    aggregation: Aggregation,
+    options: pb.SearchRequest,
+) -> AsyncGenerator[pb.SearchResponse, None]:
+    """Yield the responses of a search over the selected topics. Raises ServiceError."""
+    pattern, accepts_topic = topic_selection(context, query)
+    request = pb.SearchRequest(topics=[pattern], query=plan_of(query))
+    request.MergeFrom(options)
+    return context.searches.run_plan(request, context.caller, aggregation, times_ms, accepts_topic)
+
+
+async def aggregate(
+    context: QueryContext, query: LogQuery, times_ms: range, aggregation: Aggregation
+) -> list[str]:
+    """Pass the selected lines to an aggregation, and return the failures of partitions. Raises
+    ServiceError."""
+    if not times_ms:
+        return []
+    progress, options = pb.SearchProgress(), pb.SearchRequest(count=pb.SearchCounting())
+    responses = search(context, query, (times_ms.start, times_ms.stop), aggregation, options)
+    async with aclosing(responses):
+        async for response in responses:
+            progress = response.progress
+    return failures_in(progress)
+
+
+def failures_in(progress: pb.SearchProgress) -> list[str]:
+    """Describe the partitions that could not be searched completely."""
+    sentences = [
+        f"Partition {failure.topic}:{failure.partition} could not be searched completely: "
+        f"{_OLD_LEADER if failure.error == Reason.INVALID_REQUEST.number else ''}"
+        f"{failure.message.removesuffix('.')}."
+        for failure in progress.failures[:_FAILURES_MAX]
+    ]
+    if len(progress.failures) > _FAILURES_MAX:
+        sentences.append(f"In total, {len(progress.failures)} partitions have failed.")
+    return sentences

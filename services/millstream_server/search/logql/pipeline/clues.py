@@ -1,0 +1,53 @@
+"""The texts that a record must contain to pass a filter, for needles and the search index."""
+
+import operator
+
+from millstream_server.logs.line.levels import LEVEL, rank_of
+from millstream_server.logs.line.streams import DETECTED_LEVEL, SERVICE_NAME, TOPIC, UNKNOWN_SERVICE
+from millstream_server.search.language.patterns import Pattern
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import ComparesLevel
+from millstream_server.search.logql.pipeline.label_filters import acceptor_for
+from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
+from millstream_server.search.logql.syntax import tree
+
+# Each of these values of `detected_level` stands for a single rank.
+_PLAIN_LEVELS = ("trace", "debug", "warn", "error")
+
+
+def clues_for(stage: tree.Stage) -> Required:
+    """Return the requirements of a stage, provided that no label has been renamed."""
+    match stage:
+        case tree.LineFilter(operator="|="):
+            return _any_of([_literal(value) for value in stage.values])
+        case tree.LineFilter(operator="|~"):
+            return _any_of([Pattern(value).literals() for value in stage.values])
+        case tree.Matcher(operator="=" | "=~"):
+            return _in_label(stage)
+        case tree.Junction(operator="or"):
+            return _any_of(list(map(clues_for, stage.filters)))
+        case tree.Junction():
+            return [clues for part in stage.filters for clues in clues_for(part)]
+    return ()
+
+
+def _in_label(matcher: tree.Matcher) -> Required:
+    name, value = matcher.name, matcher.value
+    if name == DETECTED_LEVEL and value in _PLAIN_LEVELS and (rank := rank_of(value)) is not None:
+        return _any_of([_literal(value), ComparesLevel(LEVEL, operator.eq, rank).required()])
+    if name in (TOPIC, DETECTED_LEVEL, ERROR, ERROR_DETAILS):
+        return ()
+    if name == SERVICE_NAME and acceptor_for(matcher)(UNKNOWN_SERVICE):
+        return ()
+    return _literal(value) if matcher.operator == "=" else Pattern(value).literals()
+
+
+def _literal(text: str) -> Required:
+    """A question mark in a label may have replaced a lone surrogate."""
+    return [[piece] for piece in sorted(text.split("?"), key=len)[-1:] if piece]
+
+
+def _any_of(each: list[Required]) -> Required:
+    if len(each) == 1:
+        return each[0]
+    return [[clue for required in each for clue in required[0]]] if all(each) else ()

@@ -1,0 +1,52 @@
+"""Tests the labels of a line."""
+
+import operator
+from collections.abc import Callable
+from functools import partial
+
+from millstream_server.search.language.patterns import Pattern
+from millstream_server.search.logql.pipeline.processed import Filter, Processed
+from millstream_server.search.logql.syntax.tree import Comparison, LabelFilter, Matcher
+from millstream_server.search.logql.syntax.units import convert
+
+_COMPARISONS: dict[str, Callable[[float, float], bool]] = {
+    "==": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+def acceptor_for(matcher: Matcher) -> Callable[[str], bool]:
+    """Return the test of a label's value. A missing label has an empty value."""
+    if matcher.operator in ("=", "!="):
+        return partial(operator.eq if matcher.operator == "=" else operator.ne, matcher.value)
+    is_positive = matcher.operator == "=~"
+    if matcher.value == ".+":  # Most dashboards use it, and a call of RE2 takes microseconds.
+        return lambda value: bool(value) == is_positive
+    pattern = Pattern(f"(?s){matcher.value}")
+    return lambda value: pattern.matches_whole(value) == is_positive
+
+
+def filter_for(condition: LabelFilter) -> Filter:
+    """Return the stage for a label filter."""
+    if isinstance(condition, Matcher):
+        accepts, name = acceptor_for(condition), condition.name
+        return lambda line: accepts(line.get(name))
+    if isinstance(condition, Comparison):
+        return partial(_compares, condition)
+    filters = list(map(filter_for, condition.filters))
+    combine = all if condition.operator == "and" else any
+    return lambda line: combine(passes(line) for passes in filters)
+
+
+def _compares(comparison: Comparison, line: Processed) -> bool:
+    """A line whose value cannot be converted passes with an error."""
+    if not (text := line.get(comparison.name)):
+        return False
+    if (number := convert(text, comparison.unit)) is None:
+        line.fail("LabelFilterErr", f"cannot convert {comparison.name} to {comparison.unit}")
+        return True
+    return _COMPARISONS[comparison.operator](number, comparison.value)

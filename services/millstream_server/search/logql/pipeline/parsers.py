@@ -1,0 +1,133 @@
+"""The stages that extract labels from the text of a line."""
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from millstream_server.logs.line.fields import as_text, without_surrogates
+from millstream_server.logs.line.formats.json_object import Repeated, parse_object
+from millstream_server.logs.line.formats.pairs import QUOTED
+from millstream_server.logs.line.streams import sanitized
+from millstream_server.search.logql.pipeline.processed import Needed, Processed
+from millstream_server.search.logql.syntax.tree import Json, Logfmt
+
+_JSON_ERROR = "JSONParserErr"
+_PACKED_LINE = "_entry"
+# Each name repeats the keys around it, so the names can be far larger than their line.
+_NAMES_LENGTH_MAX = 1 << 20
+# A line of this length cannot reach that limit, and its keys are small enough to be cached.
+_SHORT_LENGTH_MAX = 2048
+# A key with an optional value, or else a malformed word.
+_LOGFMT_WORD = re.compile(
+    rf'([^\0- ="]++)(?:=(?:("{QUOTED}")|([^\0- ="]*+)))?+(?![^\0- ])|[^\0- ]++', re.DOTALL
+)
+_decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_decode_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_decode_string = json.JSONDecoder(strict=False).decode
+
+
+def extract_json(stage: Json, needed: Needed, line: Processed) -> None:
+    """Run ``| json``."""
+    if not stage.extractions:
+        members = _members(line)
+        if needed is not None and len(line.text) <= _SHORT_LENGTH_MAX:
+            members = {key: members[key] for key in _keys_for(needed, tuple(members))}
+        _flatten(members, line)
+        return
+    try:
+        document = msgspec.json.decode(line.text, type=msgspec.Raw)
+        if line.text.lstrip()[0] not in "{[":
+            raise ValueError
+        for name, path in stage.extractions:
+            if value := _value_at(document, path):
+                line.extract(name, value)
+    except (ValueError, RecursionError):
+        line.fail(_JSON_ERROR, "the line is not a JSON object or array")
+
+
+def unpack(line: Processed) -> None:
+    """Run ``| unpack``, which restores a line and the labels that its sender packed around it."""
+    texts = {key: value for key, value in _members(line).items() if type(value) is str}
+    if _PACKED_LINE in texts:
+        line.text, line.members = without_surrogates(texts.pop(_PACKED_LINE)), None
+        _flatten(texts, line)
+
+
+def extract_logfmt(stage: Logfmt, line: Processed) -> None:
+    """Run ``| logfmt``."""
+    for key, quoted, bare in _LOGFMT_WORD.findall(line.text):
+        value = _unquoted(quoted) if quoted else bare
+        if not key or value is None:
+            if stage.strict:
+                line.fail("LogfmtParserErr", "the line has a malformed pair")
+                return
+        elif value or stage.keep_empty:
+            if not stage.extractions:
+                line.extract(sanitized(key), value)
+            for name, wanted in stage.extractions:
+                if wanted in (key, sanitized(key)):
+                    line.extract(name, value)
+
+
+def _members(line: Processed) -> dict[str, Any]:
+    if line.members:
+        return line.members
+    with suppress(RecursionError):
+        if (members := parse_object(line.text)) is not None:
+            return members
+    line.fail(_JSON_ERROR, "the line is not a JSON object")
+    return {}
+
+
+@lru_cache(maxsize=256)
+def _keys_for(labels: frozenset[str], keys: tuple[str, ...]) -> list[str]:
+    """Return the keys with which the name of any of these labels begins."""
+    names = " ".join(("", *labels))
+    return [key for key in keys if f" {sanitized(key)}" in names]
+
+
+def _flatten(members: dict[str, Any], line: Processed) -> None:
+    pending: list[tuple[str, Iterator[tuple[str, Any]]]] = [("", iter(members.items()))]
+    names_length = 0
+    while pending:
+        prefix, items = pending[-1]
+        for key, found in items:
+            name, value = prefix + key, found[0] if type(found) is Repeated else found
+            if (names_length := names_length + len(name)) > _NAMES_LENGTH_MAX:
+                line.fail(_JSON_ERROR, "the line has too many fields; name the ones to extract")
+                return
+            if type(value) is dict:
+                pending.append((f"{name}_", iter(value.items())))
+                break
+            if name and value not in (None, "") and type(value) is not list:
+                line.extract(sanitized(name), without_surrogates(str(as_text(value))))
+        else:
+            pending.pop()
+
+
+def _value_at(value: msgspec.Raw, path: tuple[str | int, ...]) -> str | None:
+    """Return a string's content, or any other value as the line spells it."""
+    try:
+        for step in path:
+            value = (
+                _decode_members(value)[step]
+                if isinstance(step, str)
+                else _decode_elements(value)[step]
+            )
+    except (LookupError, msgspec.ValidationError):
+        return None
+    if (text := bytes(value).decode()) == "null":
+        return None
+    return _unquoted(text) if text[0] == '"' else text
+
+
+def _unquoted(literal: str) -> str | None:
+    try:
+        return without_surrogates(_decode_string(literal)) if "\\" in literal else literal[1:-1]
+    except ValueError:
+        return None

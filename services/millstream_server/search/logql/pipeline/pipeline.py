@@ -1,0 +1,209 @@
+"""A stream selector and its stages, as a ``Term``."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+
+from millstream_server.logs.line import streams
+from millstream_server.logs.line.fields import Field, Fields, Line
+from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.sealing.columns.cells import Readings, Table, Verdict
+from millstream_server.search.language.parser import QueryError
+from millstream_server.search.language.requirements import Required
+from millstream_server.search.language.terms import Condition
+from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.pipeline.clues import clues_for
+from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
+from millstream_server.search.logql.pipeline.processed import (
+    ERROR,
+    ERROR_DETAILS,
+    Filter,
+    Needed,
+    Processed,
+)
+from millstream_server.search.logql.pipeline.stages import (
+    function_for,
+    may_change,
+    may_fail,
+    names_read,
+    text_filter_for,
+)
+from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.parser import parse_log_query
+
+_ALWAYS_PRESENT = (streams.TOPIC, streams.SERVICE_NAME, streams.DETECTED_LEVEL)
+
+
+def pipeline_for(text: str) -> "Pipeline":
+    """Return the pipeline of a plan. Raises QueryError."""
+    try:
+        return Pipeline(parse_log_query(text, may_match_all=True))
+    except LogQLError as error:
+        raise QueryError(str(error), 0) from None
+
+
+class Pipeline:
+    """Selects lines, and computes their labels. If the caller names the labels that it ``reads``,
+    all other labels may be missing or wrong."""
+
+    def __init__(self, query: tree.LogQuery, reads: Iterable[str] | None = None) -> None:
+        self.query = query
+        self._matchers = [matcher for matcher in query.matchers if not _selects_all(matcher)]
+        self._selector = [(matcher.name, acceptor_for(matcher)) for matcher in self._matchers]
+        self._present = {
+            *_ALWAYS_PRESENT,
+            *(name for name, accepts in self._selector if not accepts("")),
+        }
+        #: True if a line's text may differ from its stored text.
+        self.changes_text = False
+        #: True if a stage may leave a line with an error.
+        self.may_fail = False
+        # Filters of the stored text run first, because they need no labels.
+        self._text_filters: list[Callable[[str], bool]] = []
+        self._stages: list[tree.Stage] = []
+        for stage in query.stages:
+            if not _accepts_all(stage):
+                self._add(stage)
+        self._needed = None if reads is None else self._needed_for(reads)
+        self._functions = [function_for(stage, self._needed) for stage in self._stages]
+        self._matches_by_processing = reads is not None or any(map(_is_filter, self._stages))
+        tests = list(self._tests_of_cells())
+        self._cell_tests = [test for test in tests if test is not None]
+        self._cells_suffice = all(tests) and not self._text_filters
+        self._last: tuple[Line | None, Processed | None] = None, None
+
+    def keeps(self, name: str) -> bool:
+        """True if no stage can add, change or remove a label."""
+        return self._is_kept(name, self._stages)
+
+    def process(self, line: Line) -> Processed | None:
+        """Return a line after all stages, or None if it is filtered out."""
+        if self._last[0] is not line:
+            self._last = line, self._run(line)
+        return self._last[1]
+
+    def matches(self, line: Line) -> bool:
+        if self._matches_by_processing:
+            return self.process(line) is not None
+        return self._passes_text_filters(_text_of(line)) and all(
+            accepts(streams.stream_label(line, name)) for name, accepts in self._selector
+        )
+
+    def decide(self, table: Table) -> Verdict:
+        none, possible = table.undecided()
+        certain = possible.copy() if self._cells_suffice else none
+        for field, accepts in self._cell_tests:
+            verdict = table.test(field, accepts)
+            certain, possible = certain & verdict.certain, possible & verdict.possible
+        return Verdict(certain, possible)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return iter(())
+
+    def required(self) -> Required:
+        usable: list[tree.Stage] = []
+        has_renamed = False
+        for stage in self.query.stages:
+            has_renamed |= isinstance(stage, tree.LabelFormat)
+            if isinstance(stage, tree.LineFilter) or not has_renamed:
+                usable.append(stage)
+        return [clues for stage in (*usable, *self._matchers) for clues in clues_for(stage)]
+
+    def conditions(self) -> Iterator[Condition]:
+        return (Condition(Field(field), "text") for field, _ in self._cell_tests)
+
+    def _add(self, stage: tree.Stage) -> None:
+        if isinstance(stage, tree.LineFilter) and not self.changes_text:
+            self._text_filters.append(text_filter_for(stage))
+            return
+        self._stages.append(stage)
+        self.changes_text |= isinstance(stage, tree.Unpack)
+        clears_errors = stage == tree.Matcher(ERROR, "=", "") or (
+            isinstance(stage, tree.Drop) and ERROR in stage.labels
+        )
+        self.may_fail = may_fail(stage) or (self.may_fail and not clears_errors)
+
+    def _needed_for(self, reads: Iterable[str]) -> Needed:
+        names = {*reads, ERROR, ERROR_DETAILS}
+        names.update(*map(names_read, (*self._matchers, *self._stages)))
+        # Such a label depends on the labels whose names it had to avoid.
+        return None if any(name.endswith(streams.EXTRACTED) for name in names) else frozenset(names)
+
+    def _is_kept(self, name: str, stages: Sequence[tree.Stage]) -> bool:
+        return not any(may_change(each, name, is_present=name in self._present) for each in stages)
+
+    def _tests_of_cells(self) -> Iterator[tuple[str, Callable[[Readings], bool]] | None]:
+        """Yield a field and the test of its cells for each filter, or None if it needs the line."""
+        for matcher in self._matchers:
+            test = partial(_passes, filter_for(matcher), matcher.name)
+            yield (
+                None if matcher.name == streams.TOPIC else (streams.label_field(matcher.name), test)
+            )
+        for index, stage in enumerate(self._stages):
+            if isinstance(stage, tree.LineFilter):
+                yield None
+            elif isinstance(stage, tree.LabelFilter):
+                name, *others = names_read(stage)
+                if others or name == streams.TOPIC or not self._is_kept(name, self._stages[:index]):
+                    yield None
+                else:
+                    field = streams.label_field(name, or_metadata=True)
+                    yield field, partial(_passes, filter_for(stage), name)
+
+    def _passes_text_filters(self, text: str) -> bool:
+        return not self._text_filters or all(accepts(text) for accepts in self._text_filters)
+
+    def _stream_labels(self, line: Line) -> streams.Labels:
+        if self._needed is None or streams.split_headers(line.headers)[0] is not None:
+            return streams.stream_labels(line)
+        labels = {streams.TOPIC: line.topic}
+        for name in streams.DERIVED_FROM:
+            if name in self._needed and (value := streams.derived_label(line, name)):
+                labels[name] = value
+        return labels
+
+    def _run(self, line: Line) -> Processed | None:
+        if not self._passes_text_filters(text := _text_of(line)):
+            return None
+        labels = self._stream_labels(line)
+        for name, accepts in self._selector:
+            if not accepts(labels.get(name, "")):
+                return None
+        metadata = streams.structured_metadata(line.headers, labels) if line.headers else {}
+        processed = Processed(text, labels, metadata)
+        if text == line.text:
+            processed.members = _written_members(line)
+        for function in self._functions:
+            if function(processed) is False:
+                return None
+        return processed
+
+
+def _text_of(line: Line) -> str:
+    return line.value.decode("utf-8", "replace")
+
+
+def _written_members(line: Line) -> Fields | None:
+    """Return the line's parsed JSON, unless the line's format may have changed the members."""
+    if line.json and not line.json.lifted_keys and BYTES_KEY not in line.json.fields:
+        return line.json.fields
+    return None
+
+
+def _accepts_all(stage: tree.Stage) -> bool:
+    """Recognize the filters without effect that Grafana's query builder and variables write."""
+    if isinstance(stage, tree.LineFilter):
+        return stage.operator in ("|=", "|~") and "" in stage.values
+    return isinstance(stage, tree.Matcher) and (stage.operator, stage.value) == ("=~", ".*")
+
+
+def _selects_all(matcher: tree.Matcher) -> bool:
+    needs_value = (matcher.operator, matcher.value) in (("=~", ".+"), ("!=", ""))
+    return _accepts_all(matcher) or (needs_value and matcher.name in _ALWAYS_PRESENT)
+
+
+def _is_filter(stage: tree.Stage) -> bool:
+    return isinstance(stage, tree.LineFilter | tree.LabelFilter)
+
+
+def _passes(passes: Filter, name: str, cell: Readings) -> bool:
+    return passes(Processed("", {name: cell.value or ""}, {}))

@@ -1,0 +1,172 @@
+"""Divides a LogQL query into tokens, and reads them for the parser."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import NamedTuple, TypeVar
+
+from millstream_server.search.logql.errors import LogQLError
+
+CHARACTERS_MAX = 65_536
+TOKENS_MAX = 2000
+#: The limit on operators bounds the depth of the tree, which is evaluated by recursion.
+_COUNTS_MAX = {"operators and aggregations": 64, "regular expressions": 32}
+_DEPTH_MAX = 80
+_TOKEN = re.compile(
+    r"""\s+ | \#[^\n]*
+    | (?P<name> [A-Za-z_]\w* )
+    | (?P<number> \.?[0-9] (?: [eE][+-](?=[0-9]) | [\w.\xb5\u03bc] )*+ )
+    | (?P<string> " (?: [^"\\\n]+ | \\. )*+ " | `[^`]*` )
+    | (?P<flag> --[a-z][a-z-]* )
+    | (?P<symbol> [|!][=~>] | =[=~] | [<>]= | [-+*/%^|=<>,:@(){}\[\]] )
+    | (?P<invalid> . )""",
+    re.ASCII | re.VERBOSE,
+)
+_ADVICE = {
+    '"': "the string has no closing quote",
+    "`": "the string has no closing backtick",
+    "'": "single quotes are not allowed; use double quotes or backticks",
+    "$": "a variable was not replaced; define it in Grafana, or write its value",
+    ".": "a label's name cannot contain a dot; write an underscore instead",
+}
+_ESCAPE = re.compile(rb"(?s)\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00[0-9a-fA-F]{6}|[0-3][0-7]{2}|.)")
+_ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
+
+T = TypeVar("T")
+
+
+class Token(NamedTuple):
+    """A token. ``position`` is the number of characters before it."""
+
+    kind: str
+    text: str
+    position: int
+
+    @property
+    def word(self) -> str:
+        """The text in lower case, because keywords ignore case."""
+        return self.text.lower()
+
+
+class Tokens:
+    """A position in the tokens of a query. Invalid input raises LogQLError."""
+
+    def __init__(self, text: str) -> None:
+        if len(text) > CHARACTERS_MAX:
+            raise LogQLError(f"the query has more than {CHARACTERS_MAX} characters; shorten it")
+        self._text = text
+        self._tokens: list[Token] = []
+        self._index = 0
+        self._depth = 0
+        self._remaining = dict(_COUNTS_MAX)
+        for found in _TOKEN.finditer(text):
+            if found.lastgroup:
+                self._tokens.append(Token(found.lastgroup, found[0], found.start()))
+            if len(self._tokens) > TOKENS_MAX:
+                raise LogQLError(f"the query has more than {TOKENS_MAX} tokens; shorten it")
+        self._tokens.append(Token("end", "", len(text)))
+
+    def peek(self, distance: int = 0) -> Token:
+        """Return a token without consuming it. -1 is the last consumed token."""
+        return self._tokens[min(self._index + distance, len(self._tokens) - 1)]
+
+    def accept(self, *words: str) -> str:
+        """Consume and return the next token if it is one of the words, or else return ``""``."""
+        word = self.peek().word
+        if word not in words:
+            return ""
+        self._index += 1
+        return word
+
+    def expect(self, *words: str) -> str:
+        """Consume and return one of the words."""
+        if word := self.accept(*words):
+            return word
+        raise self.unexpected(" or ".join(f"`{word}`" for word in words))
+
+    def take(self, kind: str, description: str) -> str:
+        """Consume a token of this kind, and return its text."""
+        if self.peek().kind != kind:
+            raise self.unexpected(description)
+        self._index += 1
+        return self.peek(-1).text
+
+    def name(self) -> str:
+        """Consume a label's name."""
+        return self.take("name", "a label's name")
+
+    def string(self) -> str:
+        """Consume a string, and return its value."""
+        literal = self.take("string", "a string in double quotes or backticks")
+        try:
+            return unquote(literal)
+        except ValueError as error:
+            raise self.error(str(error)) from None
+
+    def signed(self, description: str) -> str:
+        """Consume a number with its optional sign and unit, and return its text."""
+        return self.accept("-", "+") + self.take("number", description)
+
+    def separated(self, read: Callable[[], T], separator: str = ",") -> tuple[T, ...]:
+        """Consume a list of one or more items."""
+        items = [read()]
+        while self.accept(separator):
+            items.append(read())
+        return tuple(items)
+
+    @contextmanager
+    def parentheses(self) -> Iterator[None]:
+        """Consume the parentheses around the tokens that the block consumes."""
+        self.expect("(")
+        self._depth += 1
+        if self._depth > _DEPTH_MAX:
+            raise self.error(f"more than {_DEPTH_MAX} nested parentheses; simplify the query")
+        yield
+        self._depth -= 1
+        self.expect(")")
+
+    def count(self, construct: str) -> None:
+        """Count one use of a construct whose number is limited."""
+        self._remaining[construct] -= 1
+        if self._remaining[construct] < 0:
+            raise self.error(f"more than {_COUNTS_MAX[construct]} {construct}; simplify the query")
+
+    def error(self, problem: str, token: Token | None = None) -> LogQLError:
+        """Return an error at a token, by default the last consumed one."""
+        position = (token or self.peek(-1)).position
+        line = self._text.count("\n", 0, position) + 1
+        column = position - self._text.rfind("\n", 0, position)
+        return LogQLError(f"line {line}, column {column}: {problem}")
+
+    def unexpected(self, description: str) -> LogQLError:
+        """Return the error for a next token that does not fit the description."""
+        token = self.peek()
+        found = repr(token.text[:40]) if token.text else "the end of the query"
+        return self.error(_ADVICE.get(token.text, f"expected {description}, found {found}"), token)
+
+    def reject(self, unsupported: dict[str, str]) -> None:
+        """Raise an error if the next token begins one of these constructs, with its advice."""
+        token = self.peek()
+        if advice := unsupported.get(token.word):
+            raise self.error(f"`{token.word}` is not supported; {advice}", token)
+
+
+def unquote(literal: str) -> str:
+    """Return the value of a Go string in double quotes or backticks. Raises ValueError."""
+    try:
+        content = literal[1:-1].encode()
+        return (content if literal[0] == "`" else _ESCAPE.sub(_unescape, content)).decode()
+    except UnicodeError:
+        raise ValueError("the string is not valid UTF-8") from None
+
+
+def _unescape(found: re.Match[bytes]) -> bytes:
+    code = found[1]
+    if code[0] in _ESCAPED:
+        return bytes([_ESCAPED[code[0]]])
+    if len(code) == 1:
+        escape = found[0].decode(errors="replace")
+        raise ValueError(f"invalid escape {escape}; double the backslash, or use backticks")
+    if code[0] in b"uU":
+        return found[0].decode("unicode_escape").encode()
+    return bytes([int(code[1:], 16) if code.startswith(b"x") else int(code, 8)])

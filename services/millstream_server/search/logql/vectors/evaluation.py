@@ -1,0 +1,94 @@
+"""Evaluates a metric query on the broker that received it."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.samples import range_samples
+from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.samples.series import Matrix
+from millstream_server.search.logql.syntax.tree import (
+    BinaryOperation,
+    Grouping,
+    MetricQuery,
+    Number,
+    RangeAggregation,
+    Vector,
+    VectorAggregation,
+)
+from millstream_server.search.logql.vectors.aggregations import (
+    ONE_GROUP,
+    Calculation,
+    aggregate,
+)
+from millstream_server.search.logql.vectors.operators import combine, combine_scalars
+
+#: Returns the series of a range aggregation. It may already sum them by the grouping.
+Sampler = Callable[[RangeAggregation, range, Grouping | None], Awaitable[Matrix]]
+
+#: The samples of all operands together. No function or operator increases their number.
+SAMPLES_MAX = 2_000_000
+# Processing this many samples takes about a millisecond.
+_SAMPLES_PER_PAUSE = 4000
+_SERIES_COST = 10
+
+
+async def evaluate(context: QueryContext, query: MetricQuery, times_ns: range) -> Matrix | float:
+    """Return the series of a query at some times, or its value if it is a scalar. Series are sorted
+    by their labels, unless the query ranks them. Raises LogQLError and ServiceError."""
+    return await Evaluation(partial(range_samples, context), times_ns).value_of(query)
+
+
+class Evaluation:
+    """Runs the range aggregations of a query in sequence, because it was admitted as one search."""
+
+    def __init__(self, sampler: Sampler, times_ns: range) -> None:
+        self._sampler = sampler
+        self._times_ns = times_ns
+        self._samples = 0
+        # A repeated operand, as in (a - b) / a, must see the same lines each time.
+        self._sampled: dict[tuple[RangeAggregation, Grouping | None], Matrix] = {}
+
+    async def value_of(self, node: MetricQuery, summed: Grouping | None = None) -> Matrix | float:
+        """Evaluate an expression. ``summed`` is the grouping of a directly enclosing sum."""
+        match node:
+            case Number():
+                return node.value
+            case Vector():
+                return self._counted({(): dict.fromkeys(self._times_ns, node.value)})
+            case RangeAggregation():
+                if (node, summed) not in self._sampled:
+                    self._sampled[node, summed] = await self._sampler(node, self._times_ns, summed)
+                return self._counted(self._sampled[node, summed])
+            case VectorAggregation():
+                grouping = (node.grouping or ONE_GROUP) if node.function == "sum" else None
+                operand = await self.value_of(node.operand, grouping)
+                assert isinstance(operand, dict)
+                return await _run(aggregate(node, operand))
+            case BinaryOperation():
+                left, right = await self.value_of(node.left), await self.value_of(node.right)
+                if isinstance(left, dict) or isinstance(right, dict):
+                    return await _run(combine(node, left, right))
+                return combine_scalars(node, left, right)
+
+    def _counted(self, matrix: Matrix) -> Matrix:
+        self._samples += sum(map(len, matrix.values()))
+        if self._samples > SAMPLES_MAX:
+            raise LogQLError(
+                f"the query needs more than {SAMPLES_MAX:,} samples; use a larger step, a shorter "
+                "time range, or sum by fewer labels"
+            )
+        return {labels: matrix[labels] for labels in sorted(matrix) if matrix[labels]}
+
+
+async def _run(calculation: Calculation) -> Matrix:
+    try:
+        while True:
+            await asyncio.sleep(0)
+            work = 0
+            while work < _SAMPLES_PER_PAUSE:
+                work += next(calculation) + _SERIES_COST
+    except StopIteration as finished:
+        result: Matrix = finished.value
+        return result

@@ -1,0 +1,107 @@
+"""Finds the term that leaves a search without hits. No I/O.
+
+A topic often mixes many sources, so ``level>=error service=cron`` can fail because cron's lines
+have no level, although other lines do. Until the first hit, scans receive probes for such causes.
+"""
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.language.needs import Need, needs_of
+from millstream_server.search.language.parser import QueryError, parse_query, required_terms
+from millstream_server.search.language.terms import Equals, Not
+from millstream_server.search.language.values import quoted_name
+
+_QUERY_LENGTH_MAX = 300
+_CAUSES_MAX = 6
+# A probe may cost another pass over a chunk, so a long search probes only this much.
+_PROBED_BYTES_MAX = 32 << 20
+_PROBED_SCANS_MAX = 64
+# An unknown value of these fields is probably a typing error.
+_SOURCES = ("service", "host", "file", "container")
+
+
+class _Cause(NamedTuple):
+    """Applies if lines match each of the ``present`` probes, and none matches ``absent``."""
+
+    present: tuple[str, ...]
+    absent: str
+    predicate: str
+
+
+class NoHits:
+    """Collects the evidence from the scans of one search."""
+
+    def __init__(self, query: str) -> None:
+        causes = islice(_causes(query), _CAUSES_MAX) if len(query) <= _QUERY_LENGTH_MAX else ()
+        self._causes = [cause for cause in causes if _is_valid(cause.absent)]
+        self._matched: set[str] = set()
+        #: The probes that a line may match although none was found.
+        self._open: set[str] = set()
+        self._scans = self._bytes = 0
+        #: The sentences for ``SearchProgress.hints``.
+        self.hints: list[str] = []
+
+    def ask(self, request: pb.SearchSpanRequest) -> None:
+        """Add the probes that no line has matched yet to the request for a scan."""
+        if self._scans < _PROBED_SCANS_MAX and self._bytes < _PROBED_BYTES_MAX:
+            probes = {probe for cause in self._causes for probe in (*cause.present, cause.absent)}
+            request.probes.extend(sorted(probes.difference(self._matched, request.probes)))
+
+    def take(self, response: pb.SearchSpanResponse) -> None:
+        """Take the result of a scan."""
+        if response.hits or response.counts or response.has_matches:
+            self._causes, self.hints = [], []
+        elif response.scan_version or response.worker_us:  # Otherwise, the chunk was only divided.
+            self._scans += 1
+            self._bytes += response.searched_bytes
+            self._matched.update(response.probes.matched)
+            self._causes = [cause for cause in self._causes if cause.absent not in self._matched]
+            self._open |= {cause.absent for cause in self._causes} - set(response.probes.excluded)
+
+    def conclude(self, *, is_complete: bool) -> None:
+        """Write the hints, and stop probing. ``is_complete`` says that every chunk was scanned."""
+        for cause in self._causes:
+            if self._matched.issuperset(cause.present):
+                is_certain = is_complete and cause.absent not in self._open
+                self.hints.append(
+                    f"No {'searched' if is_certain else 'sampled'} line {cause.predicate}"
+                )
+        self._causes = []
+
+
+def _causes(query: str) -> Iterator[_Cause]:
+    """Yield the possible causes, except a need that no line meets, which gets a warning."""
+    terms = required_terms(query)
+    for text, term in terms:
+        needs = list(needs_of(term, ()))
+        if isinstance(term, Not) or len({need.name for need in needs}) != 1:
+            continue
+        need = needs[-1]
+        if isinstance(term, Equals) and need.name in _SOURCES:
+            advice = f"Check the spelling. A count by {need.name} lists the values."
+            yield _Cause((need.probe,), text, f"has {text}. {advice}")
+        if others := [other for other, _ in terms if other != text]:
+            selection = " AND ".join(others)
+            predicate = f"that matches {' '.join(others)} has {_lack(need)}"
+            yield _Cause((need.probe, selection), f"{selection} AND ({need.probe})", predicate)
+
+
+def _lack(need: Need) -> str:
+    if need.kind == "level":
+        return "a known level. Search such lines for a word instead, such as error."
+    number = "a number in " if need.kind == "number" else ""
+    return (
+        f"{number}the field {quoted_name(need.name)}. Leave it out to see the fields of such lines."
+    )
+
+
+def _is_valid(probe: str) -> bool:
+    """False if the probe exceeds a limit that the query itself respects."""
+    try:
+        parse_query(probe)
+    except QueryError:
+        return False
+    return True

@@ -1,0 +1,156 @@
+"""Opens and scans the sealed or archived segment of a task."""
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from itertools import pairwise
+from typing import Any
+
+from msgspec import msgpack
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.system.interfaces import File, Files
+from millstream_server.sealing.format.cached import CachedFile, CachedRanges, NotCachedError
+from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader, Undecodable
+from millstream_server.sealing.parquet.reader import ReadCache, Recent, SealedFile
+from millstream_server.search.scan.scan import SCAN_VERSION, report_undecodable, scan
+from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
+from millstream_server.search.scan.sealed.segment import SearchedSegment
+from millstream_server.search.scan.sealed.shared_groups import sealed_steps
+from millstream_server.search.scan.sealed.source import SealedSource
+from millstream_server.search.scan.shared.shared_scan import shared_scan
+from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.scan.time_range import unreturned_times
+from millstream_server.storage.model.errors import NewerFormatError
+
+_ROW_CACHE_BYTES = 64 << 20
+_SUMMARY_CACHE_BYTES = 32 << 20
+_decode_cached = msgpack.Decoder(CachedRanges).decode
+
+
+class SealedScanner:
+    """Keeps footers, summaries and partly scanned row groups between tasks, but no open file, which
+    would occupy disk space after its deletion."""
+
+    def __init__(self, files: Files) -> None:
+        self._files = files
+        self._cache = ReadCache(row_bytes=_ROW_CACHE_BYTES)
+        self._summaries: Recent[Any] = Recent(_SUMMARY_CACHE_BYTES)
+
+    def scan(self, task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
+        """Scan a chunk. Raises UnreadableError and OSError."""
+        with ExitStack() as opened:
+            try:
+                return self._scan_files(*self._files_of(task, opened), task.request, is_late)
+            except NotCachedError as error:
+                return pb.ScanResult(missing=pb.CacheMiss(ranges=msgpack.encode(error.missing)))
+
+    def _scan_files(
+        self,
+        parquet: RangeReader,
+        index: RangeReader | None,
+        request: pb.SearchSpanRequest,
+        is_late: Callable[[], bool],
+    ) -> pb.ScanResult:
+        try:
+            file = SealedFile(parquet, self._cache)
+        except (CorruptFileError, NewerFormatError) as error:
+            raise UnreadableError(str(error)) from error
+        segment = SearchedSegment(file, index, self._summaries)
+        response = _scan_segment(segment, request, is_late)
+        _report(file.manifest.undecodable, request, response)
+        return pb.ScanResult(
+            response=response, needs_refresh=segment.needs_refresh, index_error=segment.index_error
+        )
+
+    def _files_of(
+        self, task: pb.ScanTask, opened: ExitStack
+    ) -> tuple[RangeReader, RangeReader | None]:
+        """Return the Parquet file and the search index."""
+        if task.HasField("archived"):
+            source = task.archived
+            return self._cached(source.parquet), self._cached(
+                source.index
+            ) if source.index else None
+        parquet, index = self._open(opened, task.sealed.parquet_path), None
+        with suppress(OSError):
+            index = self._open(opened, task.sealed.index_path)
+        return parquet, index
+
+    def _open(self, opened: ExitStack, path: bytes) -> File:
+        return opened.enter_context(closing(self._files.open(os.fsdecode(path), read_only=True)))
+
+    def _cached(self, encoded: bytes) -> CachedFile:
+        return CachedFile(self._files, _decode_cached(encoded))
+
+
+def _scan_segment(
+    segment: SearchedSegment, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
+) -> pb.SearchSpanResponse:
+    offsets = range(request.start_offset, request.end_offset)
+    source = SealedSource(segment, offsets, unreturned_times(request))
+    if not source.block_count:
+        return _no_rows(request)
+    try:
+        if request.standing:
+            steps = partial(sealed_steps, segment, source.numbers)
+            return shared_scan(source, request, is_late, steps)
+        if request.streams:
+            from millstream_server.search.scan.sealed.stream_source import StreamSource
+
+            listed = StreamSource(segment, request)
+            return scan(listed, request, is_late, listed.collector)
+        return scan(source, request, is_late)
+    except NotCachedError as error:
+        if error.missing.is_index:
+            raise
+        candidates = segment.may_match(request.query, source.numbers)
+        if len(candidates) <= GROUPS_PER_DOWNLOAD:
+            raise
+    return _divided(segment, source, request, candidates[::GROUPS_PER_DOWNLOAD][1:])
+
+
+def _divided(
+    segment: SearchedSegment,
+    source: SealedSource,
+    request: pb.SearchSpanRequest,
+    borders: Sequence[int],
+) -> pb.SearchSpanResponse:
+    """Divide a chunk before some row groups. The pieces are downloaded concurrently, and a scan
+    that misses the cache repeats little work."""
+    response = _no_rows(request)
+    for low, high in pairwise([0, *map(source.numbers.index, borders), source.block_count]):
+        blocks = range(low, high)
+        offsets = source.offsets(blocks)
+        groups = [segment.groups[number] for number in source.numbers[low:high]]
+        newest_ms = max(group.max_sort_ms for group in groups)
+        oldest_ms = min(group.min_sort_ms for group in groups)
+        response.remaining.add(
+            start_offset=offsets.start,
+            end_offset=offsets.stop,
+            size_bytes=source.size_bytes(blocks),
+            bound_ms=newest_ms if request.newest_first else oldest_ms,
+        )
+    return response
+
+
+def _no_rows(request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+    probes = pb.ProbeResults(excluded=request.probes)
+    return pb.SearchSpanResponse(scan_version=SCAN_VERSION, probes=probes)
+
+
+def _report(
+    batches: Sequence[Undecodable], request: pb.SearchSpanRequest, response: pb.SearchSpanResponse
+) -> None:
+    """Report an undecodable batch in the scanned part of the chunk, since it may have had hits."""
+    for batch in batches:
+        offset = max(batch.base_offset, request.start_offset)
+        if (
+            offset < min(batch.next_offset, request.end_offset)
+            and batch.max_sort_ms >= unreturned_times(request).start
+            and not any(
+                rest.start_offset <= offset < rest.end_offset for rest in response.remaining
+            )
+        ):
+            report_undecodable(response, batch.base_offset, batch.reason)

@@ -1,0 +1,225 @@
+"""Reads the files of a sealed segment during one scan.
+
+The search index and the field columns only save work. If they cannot be used, they rule out
+nothing, and the segment needs a refresh.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from copy import copy
+from functools import cached_property, lru_cache, partial
+from typing import Any, TypeVar
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.line.streams import PUSHED_FIELD, Headers, derived_nanos
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.sealing.columns.arrow import from_arrow, stored_names
+from millstream_server.sealing.columns.cells import Mask
+from millstream_server.sealing.columns.nanos import with_pushed_nanos
+from millstream_server.sealing.columns.origins import (
+    Origins,
+    label_fields,
+    line_fields,
+    with_labels,
+)
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS, Column
+from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
+from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
+from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
+from millstream_server.sealing.columns.table import FieldTable
+from millstream_server.sealing.format.cached import NotCachedError
+from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
+from millstream_server.sealing.parquet.derived import (
+    COUNT_SUMMARIES,
+    STREAM_SUMMARIES,
+    VALUE_SUMMARIES,
+    field_columns,
+    read_summaries,
+)
+from millstream_server.sealing.parquet.reader import Recent, SealedFile
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import Numbers, numbers_of
+from millstream_server.sealing.rows.lines import header_lists
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.index_lookup import lookup_for
+from millstream_server.search.scan.sealed.read_ahead import ReadAhead
+from millstream_server.search.scan.source import UnreadableError
+
+T = TypeVar("T")
+# Decoded summaries take up to about this many times the memory of their bytes.
+_SUMMARY_GROWTH = 12
+_ENTRY_BYTES = 4096
+
+
+class _NoSummariesError(Exception):
+    """The summaries are missing or outdated."""
+
+
+class SearchedSegment:
+    """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
+    an archived segment NotCachedError."""
+
+    def __init__(self, file: SealedFile, index: RangeReader | None, summaries: Recent[Any]) -> None:
+        self._file = file
+        self._summaries = summaries
+        self.groups = file.groups
+        self.groups_in = file.groups_in
+        self.has_current_parser = file.manifest.parser_version == PARSER_VERSION
+        self.read_ahead = ReadAhead()
+        #: Why the search index could not be read, although it exists.
+        self.index_error = ""
+        self._index = None
+        if index is not None:
+            try:
+                self._index = SearchIndex(index, file.id)
+            except UnusableIndexError as error:
+                self.index_error = str(error)
+        self.needs_refresh = (
+            self._index is None or self._index.is_outdated or not self.has_current_parser
+        )
+
+    def read(self, groups: Sequence[int], names: Collection[str], *, cached: bool = False) -> Rows:
+        """Return columns of some row groups. Only a single row group can be cached."""
+        self.read_ahead.note(groups, names)
+        try:
+            if cached:
+                return self._file.read_cached(groups[0], tuple(names))
+            return self._file.read_groups(groups, names)
+        except NotCachedError:
+            self._file.require(*self.read_ahead.widen(groups, names))
+            raise
+        except CorruptFileError as error:
+            raise UnreadableError(str(error)) from error
+
+    def numbers(self, groups: Sequence[int], name: str) -> Numbers:
+        """Return a record column of integers."""
+        return numbers_of(self.read(groups, (name,))[name])
+
+    def fields(
+        self, groups: Sequence[int], names: Collection[str], as_numbers: Collection[str] = ()
+    ) -> FieldTable:
+        """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
+        the fields that stand for labels."""
+        if labels := label_fields(names):
+            table = self.fields(groups, line_fields(names), as_numbers)
+            return with_labels(table, labels, self._origins(groups).cells)
+        if not (columns := self.columns_for(names)):
+            return FieldTable(sum(self.groups[group].row_count for group in groups), {})
+        arrays = self.read(groups, stored_names(columns))
+        return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
+
+    def columns_for(self, names: Collection[str]) -> list[Column]:
+        """Return the columns that the file has for some fields."""
+        return [column for column in self._columns if column.field in names] if names else []
+
+    def may_match(self, query: str, groups: list[int]) -> list[int]:
+        """Return the row groups that neither the summaries nor the bitmaps rule out."""
+        term = compiled(query)[0]
+        if term is None or self._index is None or not groups:
+            return groups
+        if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
+            is_possible = term.decide(
+                LabelledGroups(values, self.stream_summaries)
+            ).possible.tolist()
+            groups = [group for group in groups if is_possible[group]]
+        try:
+            return _lookup(query).candidates(self._index, groups)
+        except UnusableIndexError as error:
+            self.needs_refresh, self.index_error = True, str(error)
+            return groups
+
+    def may_have_disguises(self, group: int) -> bool:
+        """False if the index shows that a row group spells all its texts literally."""
+        return self._index is None or self._index.has_disguises(group)
+
+    def count_summaries(self, names: Collection[str] = ()) -> CountSummaries | None:
+        """Return the stored counts of all row groups, if they are usable. Their table also gets
+        the labels among ``names``."""
+        counts = self._summary(COUNT_SUMMARIES, CountSummaries)
+        if counts is None or not (labels := label_fields(names)):
+            return counts
+        counts, table = copy(counts), counts.table
+        if not any(group.has_headers for group in self.groups):
+            counts.table = with_labels(table, labels, Origins.of(table.row_count, None).cells)
+        elif streams := self.stream_summaries():
+            cells = partial(streams.shared_cells, counts.row_groups)
+            counts.table = with_labels(table, labels, cells)
+        return counts
+
+    def stream_summaries(self) -> StreamSummaries | None:
+        """Return the stored streams of all row groups, if they are usable."""
+        return self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
+
+    def streams(self, group: int, wanted: Mask) -> tuple[list[StreamCount], Mask]:
+        """Return ``count_streams`` for some rows of a row group."""
+        table, sizes = self.fields([group], STANDARD_FIELDS), self.numbers([group], schema.LENGTH)
+        return count_streams(table, self._origins([group]), sizes, wanted)
+
+    def record_nanos(self, groups: Sequence[int]) -> Numbers:
+        """Return ``record_nanos`` for each row. The file must have the current parser."""
+        nanos = self.numbers(groups, schema.NANOS)
+        return nanos if self._knows_pushes else with_pushed_nanos(nanos, self._headers(groups))
+
+    def loki_nanos(self, groups: Sequence[int], topic: str, partition: int) -> Numbers | None:
+        """Return ``loki_nanos`` for each row, or None if the lines must be parsed."""
+        if not self.has_current_parser:
+            return None
+        nanos = self.record_nanos(groups)
+        is_pushed = self._origins(groups).cells(PUSHED_FIELD).test(lambda cell: cell.exists).certain
+        derived = derived_nanos(topic, partition, self.numbers(groups, schema.OFFSET))
+        return np.where(is_pushed | (nanos != 0), nanos, derived)
+
+    @property
+    def _knows_pushes(self) -> bool:
+        """False if a release without Loki's API may have sealed the file. During an upgrade, such
+        a broker can receive pushed lines."""
+        return self._index is not None and STREAM_SUMMARIES in self._index.section_versions
+
+    def _origins(self, groups: Sequence[int]) -> Origins:
+        stored = [self.groups[group] for group in groups]
+        streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
+        if streams and (origins := streams.origins(groups)):
+            return origins
+        return Origins.of(sum(group.row_count for group in stored), self._headers(groups))
+
+    def _headers(self, groups: Sequence[int]) -> list[Headers] | None:
+        if not any(self.groups[group].has_headers for group in groups):
+            return None
+        return header_lists(self.read(groups, (schema.HEADERS,)))
+
+    @cached_property
+    def _columns(self) -> list[Column]:
+        try:
+            return field_columns(self._file) or []
+        except CorruptFileError as error:
+            raise UnreadableError(str(error)) from error
+
+    def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
+        def load() -> tuple[T, int]:
+            if self._index is None or (sections := read_summaries(self._index, kind)) is None:
+                raise _NoSummariesError
+            if isinstance(decoded := decode(sections), StreamSummaries):
+                return decoded, decoded.size_bytes
+            return decoded, _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
+
+        if not self.has_current_parser:
+            return None
+        try:
+            summaries: T = self._summaries.get((self._file.id, kind), load)
+        except _NoSummariesError:
+            self.needs_refresh = True
+            return None
+        except UnusableIndexError as error:
+            self.needs_refresh, self.index_error = True, str(error)
+            return None
+        return summaries
+
+
+@lru_cache(maxsize=64)
+def _lookup(query: str) -> TextLookup:
+    term = compiled(query)[0]
+    return lookup_for(term.required() if term else ())

@@ -1,0 +1,155 @@
+"""The state of all standing queries of a broker, and the scans that follow from it. No I/O.
+
+Reading proceeds in *rounds*. In each round, the leaders report the ends of their partitions, and
+the queries read up to there.
+"""
+
+from millstream_metadata.image import Image, TopicState
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.rpc.access import Access
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.standing.reading.coverage import transaction_message
+from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
+from millstream_server.search.standing.reading.reader import Reader
+from millstream_server.search.standing.reading.scans import Scan, next_scans
+from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.standing.reading.topics import (
+    TopicSelection,
+    retention_warnings,
+)
+from millstream_server.search.standing.windows.model import Gap, StandingQuery
+
+QUERY_BYTES_MAX = 64 << 20
+TOTAL_BYTES_MAX = 192 << 20
+# Lines are counted once their timestamps are at most one or two of these periods ahead.
+_FUTURE_MS = 300_000
+
+
+class Progress:
+    """With ``is_live``, rounds follow the present. Otherwise a single round reads the past."""
+
+    def __init__(self, log_topics: LogTopics, *, is_live: bool) -> None:
+        self.is_live = is_live
+        self.series: dict[str, Series] = {}
+        self.partitions: dict[tuple[bytes, int], Partition] = {}
+        #: The time of the current round.
+        self.round_ms = NEVER_MS
+        self._log_topics = log_topics
+        self._oldest_end_ms = NEVER_MS
+        self._until_ms = NEVER_MS
+        # The image by which each query's topics were selected.
+        self._selected: dict[str, Image] = {}
+        self._has_removals = False
+
+    def put(self, name: str, query: StandingQuery, access: Access) -> Series:
+        """Add or replace a query. An equal query keeps its results."""
+        series = self.series.get(name)
+        if series is None or series.query != query:
+            self.remove(name)
+            series = self.series[name] = Series(query, access)
+        series.access = access
+        return series
+
+    def remove(self, name: str) -> None:
+        """Remove a query, if it exists."""
+        if name in self.series:
+            self._reset(name)
+            del self.series[name]
+            self._has_removals = True
+
+    def begin_round(self, now_ms: int, oldest_end_ms: int) -> None:
+        """Begin a round, after which windows may end from ``oldest_end_ms`` to ``now_ms``."""
+        if oldest_end_ms < self._oldest_end_ms or now_ms < self.round_ms:
+            for name in self.series:
+                self._reset(name)
+            self.partitions = {}
+        self.round_ms, self._oldest_end_ms = now_ms, oldest_end_ms
+        self._until_ms = (now_ms // _FUTURE_MS + 2) * _FUTURE_MS if self.is_live else now_ms
+        for reader in self._readers():
+            reader.age(oldest_end_ms)
+
+    def select(self, image: Image) -> list[Scan]:
+        """Give each query the partitions that it may read, and return their first scans."""
+        stale = [name for name in self.series if self._selected.get(name) is not image]
+        if self.round_ms == NEVER_MS or not (stale or self._has_removals):
+            return []
+        selection = TopicSelection(image, self._log_topics)
+        for name in stale:
+            series, self._selected[name] = self.series[name], image
+            try:
+                self._select(series, selection)
+            except (ServiceError, ValueError) as error:  # Another version has accepted the query.
+                series.reset()
+                series.problems = [Gap("invalid", str(error))]
+        used = {partition for reader in self._readers() for partition in reader.coverage.cursors}
+        self.partitions = {key: each for key, each in self.partitions.items() if each in used}
+        self._has_removals = False
+        return [scan for partition in self.partitions.values() for scan in self.extend(partition)]
+
+    def polled(self, partition: Partition, log: pb.LogRange, round_ms: int) -> list[Scan]:
+        """Take a leader's report, and return the scans of the new records."""
+        if partition.was_truncated(log):
+            for name, series in self.series.items():
+                if series.reader is not None and partition in series.reader.coverage.cursors:
+                    self._reset(name)
+        partition.update(log, round_ms)
+        if log.has_open_transaction and not self.is_live:  # One round cannot tell if it is stuck.
+            partition.visible_ms = round_ms
+            for reader in self._readers():
+                reader.warn(f"Lines may be missing: {transaction_message(partition)}.", round_ms)
+        return self.extend(partition)
+
+    def extend(self, partition: Partition) -> list[Scan]:
+        """Return the scans with which the queries reach the reported end of a partition."""
+        return next_scans(partition, self._readers(), self.round_ms, self._until_ms)
+
+    def is_waiting(self, name: str, round_ms: int, patience_ms: int) -> bool:
+        """True if reads may still complete the window of a round, or any window of the past."""
+        if (series := self.series.get(name)) is None:
+            return False
+        if series.reader is None:
+            return name not in self._selected
+        end_ms = round_ms - round_ms % series.query.step_ms
+        start_ms = series.grid.window_start_ms(end_ms) if self.is_live else series.reader.since_ms
+        return series.reader.coverage.is_waiting(start_ms, end_ms, round_ms, patience_ms)
+
+    def limit_memory(self) -> None:
+        """Cut the largest results until all fit, so that one query cannot displace the others."""
+        results = [reader.buckets for reader in self._readers()]
+        while results:
+            sizes = [buckets.size_bytes for buckets in results]
+            if (largest := max(sizes)) <= QUERY_BYTES_MAX and sum(sizes) <= TOTAL_BYTES_MAX:
+                return
+            results[sizes.index(largest)].shrink(largest * 7 // 8)
+
+    def _readers(self) -> list[Reader]:
+        return [series.reader for series in self.series.values() if series.reader is not None]
+
+    def _reset(self, name: str) -> None:
+        self.series[name].reset()
+        self._selected.pop(name, None)
+
+    def _select(self, series: Series, selection: TopicSelection) -> None:
+        topics, gaps = selection.select(series.query.topics, series.access)
+        partitions = [
+            self._partition(topic, number)
+            for topic in topics
+            for number in range(len(topic.partitions))
+        ]
+        if series.reader is not None and series.reader.coverage.cursors.keys() - partitions:
+            series.reset()
+        series.reader = series.reader or Reader(series.query, self._oldest_end_ms)
+        series.problems = gaps
+        series.permission_warnings = selection.permission_warnings(
+            series.query.topics, series.access
+        )
+        series.topic_warnings = retention_warnings(topics, series.query.window_ms)
+        for partition in partitions:
+            series.reader.coverage.include(partition)
+
+    def _partition(self, topic: TopicState, number: int) -> Partition:
+        key = topic.topic_id, number
+        if key not in self.partitions:
+            self.partitions[key] = Partition(topic.name, *key)
+        return self.partitions[key]

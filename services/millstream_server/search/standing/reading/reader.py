@@ -1,0 +1,104 @@
+"""Everything that one query has read. No I/O."""
+
+from collections.abc import Sequence
+from functools import lru_cache
+
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_protocol.v1 import standing_scan_pb2 as pb
+from millstream_server.logs.patterns.novelty import pattern_id
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.search.diagnosis import Diagnosis
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.language.values import digest
+from millstream_server.search.standing.reading.coverage import Coverage
+from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
+from millstream_server.search.standing.windows.buckets import Buckets
+from millstream_server.search.standing.windows.grid import Grid
+from millstream_server.search.standing.windows.model import Key, StandingQuery
+from millstream_server.search.standing.windows.tallies import Tally, packed
+from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.usage import total_usage, usage_warnings
+
+_WARNINGS_MAX = 8
+
+
+class Reader:
+    """Counts cannot be subtracted, so a query gets a new reader if counted records disappear."""
+
+    def __init__(self, query: StandingQuery, oldest_end_ms: int) -> None:
+        """Raises ValueError if the query or its statistic is invalid."""
+        self._query = query
+        statistics = [query.statistic] if query.statistic else []
+        self._plan = Plan(statistics) if statistics else None
+        self._grid = Grid(query)
+        counting = SearchCounting(fields=query.fields, statistics=statistics)
+        self.diagnosis = Diagnosis(parse_query(query.query), counting)
+        self.buckets = Buckets(self._grid.unit_ms, self._grid.tiers(oldest_end_ms), self._plan)
+        self.coverage = Coverage()
+        # The scans' warnings, each with the time until which it concerns lines.
+        self._warnings: dict[str, int] = {}
+        #: False once the reader has been replaced or removed.
+        self.is_active = True
+        #: The query is scanned on its own until this time.
+        self.slow_until_ms = NEVER_MS
+        #: The stored lines of the query's windows are read before those of other queries.
+        self.is_preferred = False
+        self.age(oldest_end_ms)
+
+    def age(self, oldest_end_ms: int) -> None:
+        """Forget the details that only windows with an earlier end need."""
+        query, tiers = self._query, self._grid.tiers(oldest_end_ms)
+        #: No lookback needs earlier lines.
+        self.since_ms = tiers[0].start_ms
+        #: This query's part of the request for a scan.
+        self.request = pb.StandingCount(
+            query=query.query,
+            fields=query.fields,
+            statistic=query.statistic,
+            by_signature=query.by_signature,
+            tiers=[pb.BucketTier(**tier._asdict()) for tier in tiers],
+        )
+        self.buckets.age(tiers)
+        #: Only lookbacks need earlier lines.
+        self.start_ms = start_ms = self._grid.window_start_ms(oldest_end_ms)
+        self.coverage.age(start_ms)
+        self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
+
+    def add(self, partition: Partition, tallies: Sequence[pb.StandingTally]) -> None:
+        """Add the lines that a scan has counted."""
+        index, plan = self.coverage.cursors[partition].index, self._plan
+        for tally in tallies:
+            labels, key = _identified(tuple(tally.labels), self._query.by_signature)
+            newest = [
+                packed(time_ms, index, offset)
+                for time_ms, offset in zip(tally.newest_ms, tally.newest_offsets, strict=True)
+            ]
+            partial = None if plan is None else plan.decode(tally.partial)
+            self.buckets.add(key, Tally(labels, tally.count, tally.first_ms, newest, partial))
+
+    def warnings(self) -> list[str]:
+        """Return the warnings that a search would give, and those of the scans."""
+        self.diagnosis.conclude(is_complete=False, is_following=True)
+        warnings = [*self.diagnosis.warnings, *self._warnings]
+        if self._plan and (values := [partial.inputs[0] for partial in self.buckets.partials()]):
+            warnings += usage_warnings(
+                self._plan, [total_usage(values)], self.diagnosis.explained_fields
+            )
+        return warnings
+
+    def is_about_lines(self, warning: str) -> bool:
+        """True for a warning of the scans, which shows no mistake in the query."""
+        return warning in self._warnings
+
+    def warn(self, text: str, last_ms: int) -> None:
+        """Keep a warning about lines up to a time."""
+        if text in self._warnings or len(self._warnings) < _WARNINGS_MAX:
+            self._warnings[text] = max(last_ms, self._warnings.get(text, last_ms))
+
+
+@lru_cache(maxsize=8192)
+def _identified(labels: tuple[str, ...], by_signature: bool) -> tuple[tuple[str, ...], Key]:
+    """Return labels and their key. Through the cache, a group's buckets share these objects."""
+    if by_signature:
+        return labels, (*map(digest, labels[:-2]), pattern_id(Signature(*labels[-2:])))
+    return labels, tuple(map(digest, labels))

@@ -1,0 +1,204 @@
+"""Decides which queries share the scan of a chunk, and applies its result. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal
+
+from msgspec.structs import astuple, replace
+
+from millstream.v1 import errors_pb2
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.search.standing.reading.coverage import Chunk
+from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
+from millstream_server.search.standing.reading.reader import Reader
+
+# A query that is this far behind in a partition takes no further chunks. Its next chunk is larger.
+_NEW_CHUNKS_MAX = 32
+_QUERIES_PER_SCAN = 256
+_SLOW_MS = 60_000
+# If more new records than this need several scans, those scans wait with the stored records.
+_BACKLOG_RECORDS = 20_000
+# The broker adds this many tallies in about two milliseconds.
+_TALLIES_PER_STEP = 200
+# A query that reaches further back is not preferred, because the others would wait too long.
+_PREFERRED_MS_MAX = 20 * 60_000
+
+#: Determines when a scan runs, as ``scan_queue`` describes.
+Kind = Literal["new", "preferred", "stored", "slow", "archived"]
+
+
+class Scan:
+    """A chunk, and the queries that wait for it."""
+
+    def __init__(self, chunk: Chunk, readers: Sequence[Reader], kind: Kind) -> None:
+        self.chunk = chunk
+        self.readers = readers
+        self.kind = kind
+        # For each query, a request that has only its own probes.
+        self._probes: list[pb.SearchSpanRequest] = []
+        for reader in readers:
+            reader.coverage.expect(chunk)
+
+    def request(self, *, is_urgent: bool) -> pb.SearchSpanRequest | None:
+        """Return the request, or None if no query needs the chunk any longer."""
+        chunk, place = self.chunk, self.chunk.partition.place
+        for reader in self.readers:
+            if not _needs(reader, chunk):
+                reader.coverage.finish(chunk)
+        self.readers = [reader for reader in self.readers if _needs(reader, chunk)]
+        if not self.readers:
+            return None
+        self._probes = [pb.SearchSpanRequest(topic=place.topic) for _ in self.readers]
+        for reader, probes in zip(self.readers, self._probes, strict=True):
+            reader.diagnosis.ask(probes)
+        asking = [own for own in self._probes if own.probes]
+        return pb.SearchSpanRequest(
+            topic_id=place.topic_id,
+            topic=place.topic,
+            partition=place.number,
+            start_offset=chunk.offsets.start,
+            end_offset=chunk.offsets.stop,
+            is_archived=chunk.is_archived,
+            since_ms=max(chunk.times_ms.start, min(reader.since_ms for reader in self.readers)),
+            until_ms=chunk.times_ms.stop,
+            newest_first=True,
+            probes=sorted({probe for own in asking for probe in own.probes}),
+            probe_hits_only=all(own.probe_hits_only for own in asking),
+            probe_without_sample=all(own.probe_without_sample for own in asking),
+            standing=[reader.request for reader in self.readers],
+            is_urgent=is_urgent,
+        )
+
+    def check(self, response: pb.SearchSpanResponse) -> None:
+        """Raise ServiceError if the leader cannot read its archive, or has scanned the chunk as for
+        an ordinary search."""
+        if response.archive_failure:
+            raise ServiceError(Reason.UNAVAILABLE, response.archive_failure)
+        if response.worker_us and not response.scan_version:
+            raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to evaluate alerts")
+
+    def add(self, response: pb.SearchSpanResponse, now_ms: int) -> Iterator[None]:
+        """Add the results to the queries. Yields after each short step."""
+        chunk = self.chunk
+        last_ms = min(chunk.bound_ms, now_ms)
+        # Retention may delete stored records at any time, and then no search finds them either.
+        is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
+        loss = "" if is_deleted and not chunk.is_new else response.message
+        for index, reader in enumerate(self.readers):
+            result = response.standing[index] if response.standing else None
+            if message := (result and result.loss) or loss:
+                reader.coverage.lose(chunk.after_ms, last_ms, f"{chunk.partition.name}: {message}")
+            if result is None:
+                continue
+            reader.diagnosis.take(self._probes[index], response)
+            for warning in result.warnings:
+                reader.warn(warning, last_ms)
+            for at in range(0, len(result.tallies), _TALLIES_PER_STEP):
+                reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
+                yield
+
+    def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["Scan"]:
+        """Replace this scan with the scans of the records that it has left over."""
+        chunk, scans = replace(self.chunk, failure=None), []
+        is_backlog = self.kind != "new" or len(chunk.offsets) > _BACKLOG_RECORDS
+        stopped: defaultdict[int, list[Reader]] = defaultdict(list)
+        for reader, result in zip(self.readers, response.standing, strict=False):
+            if result.is_slow:
+                reader.slow_until_ms = now_ms + _SLOW_MS
+            if result.HasField("stop_offset"):
+                stopped[result.stop_offset].append(reader)
+        start = max((rest.end_offset for rest in response.remaining), default=chunk.offsets.start)
+        for stop, readers in stopped.items():
+            scans += _scans(
+                replace(chunk, offsets=range(start, stop)), readers, now_ms, is_backlog=is_backlog
+            )
+        for rest in reversed(response.remaining):
+            part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
+            part.is_archived = rest.is_archived
+            if rest.HasField("bound_ms"):
+                part.bound_ms = min(part.bound_ms, rest.bound_ms)
+            scans += _scans(part, self.readers, now_ms, is_backlog=is_backlog)
+        for reader in self.readers:
+            reader.coverage.finish(self.chunk)
+        return scans
+
+
+def next_scans(
+    partition: Partition, readers: Iterable[Reader], now_ms: int, until_ms: int
+) -> list[Scan]:
+    """Move the queries' cursors to the reported end of a partition and to the timestamp
+    ``until_ms``, and return the scans of the records that they pass."""
+    if (log := partition.log) is None:
+        return []
+    alike: defaultdict[tuple[int | None, int, int], list[Reader]] = defaultdict(list)
+    for reader in readers:
+        cursor = reader.coverage.cursors.get(partition)
+        if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX:
+            alike[cursor.offset, cursor.until_ms, cursor.covered_ms].append(reader)
+            cursor.offset, cursor.until_ms = log.end_offset, until_ms
+            cursor.covered_ms = partition.visible_ms
+    bound_ms = min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms
+    stored = range(log.start_offset, log.end_offset)
+    whole = Chunk(partition, stored, range(NEVER_MS, until_ms), bound_ms, NEVER_MS, is_new=False)
+    scans = []
+    for (offset, earlier_ms, covered_ms), members in alike.items():
+        if offset is None:
+            scans += _scans(whole, members, now_ms)
+            continue
+        new = replace(whole, offsets=range(offset, stored.stop), after_ms=covered_ms, is_new=True)
+        if offset < stored.start:  # The leader's bound does not cover the deleted records.
+            new.bound_ms = until_ms
+        # Earlier scans have skipped the records whose timestamps were too far in the future.
+        future = replace(
+            whole,
+            offsets=range(stored.start, offset),
+            times_ms=range(earlier_ms, until_ms),
+            after_ms=earlier_ms,
+        )
+        scans += _scans(new, members, now_ms) + _scans(future, members, now_ms)
+    return scans
+
+
+def regrouped(waiting: Iterable[Scan], now_ms: int) -> list[Scan]:
+    """Replace waiting scans of stored records, because some queries have become preferred."""
+    alike: dict[tuple[object, ...], tuple[Chunk, list[Reader]]] = {}
+    for scan in waiting:
+        alike.setdefault(astuple(scan.chunk), (scan.chunk, []))[1].extend(scan.readers)
+        for reader in scan.readers:
+            reader.coverage.finish(scan.chunk)
+    return [scan for shared in alike.values() for scan in _scans(*shared, now_ms, is_backlog=True)]
+
+
+def _needs(reader: Reader, chunk: Chunk) -> bool:
+    return reader.is_active and chunk.bound_ms >= max(reader.since_ms, chunk.times_ms.start)
+
+
+def _scans(
+    chunk: Chunk, readers: Iterable[Reader], now_ms: int, *, is_backlog: bool = False
+) -> list[Scan]:
+    if not (chunk.offsets and chunk.times_ms):
+        return []
+    members: defaultdict[Kind, list[Reader]] = defaultdict(list)
+    for reader in readers:
+        if _needs(reader, chunk):
+            members[_kind(reader, chunk, now_ms, is_backlog=is_backlog)].append(reader)
+    scans = []
+    for kind, alike in members.items():
+        size = 1 if kind == "slow" else _QUERIES_PER_SCAN
+        scans += [
+            Scan(replace(chunk), alike[at : at + size], kind) for at in range(0, len(alike), size)
+        ]
+    return scans
+
+
+def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_backlog: bool) -> Kind:
+    if chunk.is_archived:
+        return "archived"
+    if reader.slow_until_ms > now_ms:
+        return "slow"
+    if chunk.is_new:
+        return "stored" if is_backlog else "new"
+    is_short = reader.start_ms >= now_ms - _PREFERRED_MS_MAX
+    is_preferred = reader.is_preferred and is_short and chunk.bound_ms >= reader.start_ms
+    return "preferred" if is_preferred else "stored"

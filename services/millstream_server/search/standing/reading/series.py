@@ -1,0 +1,99 @@
+"""The windows of one standing query. No I/O."""
+
+from collections.abc import Sequence
+from itertools import chain
+
+from millstream_server.runtime.rpc.access import Access
+from millstream_server.search.standing.reading.reader import Reader
+from millstream_server.search.standing.windows.grid import Grid
+from millstream_server.search.standing.windows.model import (
+    Gap,
+    Key,
+    LineRef,
+    StandingQuery,
+    Window,
+)
+
+_NOT_STARTED = Gap("loading", "the lines of this period have not been read")
+_CUT = Gap(
+    "cut",
+    "there are too many groups, so the smallest were dropped; group by a field with fewer values, "
+    "or narrow the query",
+)
+
+
+class Series:
+    """The results so far. A window that has not changed returns the same ``groups`` object."""
+
+    def __init__(self, query: StandingQuery, access: Access) -> None:
+        self.query = query
+        self.access = access
+        self.grid = Grid(query)
+        #: None before the first round, and if the query is invalid.
+        self.reader: Reader | None = None
+        #: The gaps of every window, such as a missing topic.
+        self.problems: Sequence[Gap] = (_NOT_STARTED,)
+        self.topic_warnings: list[str] = []
+        self.permission_warnings: list[str] = []
+
+    @property
+    def warnings(self) -> list[str]:
+        """Sentences that explain why the query may not count the lines that its author meant."""
+        if self.reader is None:
+            return []
+        return self.reader.warnings() + self.topic_warnings + self.permission_warnings
+
+    @property
+    def rejection(self) -> str:
+        """Why a partition rejects new lines, or an empty string if all accept them."""
+        for partition in self.reader.coverage.cursors if self.reader else ():
+            if partition.log is not None and partition.log.rejection:
+                return f"{partition.name} rejects new lines: {partition.log.rejection}"
+        return ""
+
+    def shows_mistake(self, warning: str) -> bool:
+        """True if a warning concerns the query, such as a misspelt field, and not some lines."""
+        if self.reader is None or warning in self.permission_warnings:
+            return False
+        return not self.reader.is_about_lines(warning)
+
+    def window(self, end_ms: int) -> Window:
+        """Return the window that ends at a multiple of the query's step."""
+        return self._between(self.grid.window_start_ms(end_ms), end_ms)
+
+    def lookback(self, end_ms: int) -> Window:
+        """Like ``window``, with the length ``lookback_ms``."""
+        return self._between(self.grid.lookback_start_ms(end_ms), end_ms)
+
+    def is_loading(self, end_ms: int) -> bool:
+        """True if a window waits for stored lines. This is much cheaper than ``window``."""
+        start_ms = self.grid.window_start_ms(end_ms)
+        gaps = self.problems if self.reader is None else self.reader.coverage.gaps(start_ms, end_ms)
+        return any(gap.kind == "loading" for gap in gaps)
+
+    def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
+        """Return the newest few lines of a group, the newest first."""
+        if (reader := self.reader) is None:
+            return []
+        lines = []
+        for time_ms, index, offset in reader.buckets.newest(window.start_ms, window.end_ms, key):
+            place = reader.coverage.partitions[index].place
+            lines.append(LineRef(time_ms, place.topic, place.topic_id, place.number, offset))
+        return lines
+
+    def reset(self) -> None:
+        """Forget all results, and abandon the pending scans."""
+        if self.reader is not None:
+            self.reader.is_active = False
+        self.reader, self.problems = None, (_NOT_STARTED,)
+
+    def _between(self, start_ms: int, end_ms: int) -> Window:
+        if (reader := self.reader) is None:
+            return Window(start_ms, end_ms, {}, tuple(self.problems))
+        if end_ms < reader.buckets.tiers[-1].start_ms:
+            return Window(start_ms, end_ms, {}, (_NOT_STARTED,))
+        groups, is_cut = reader.buckets.groups(start_ms, end_ms)
+        gaps: dict[str, Gap] = {}
+        for gap in chain(self.problems, reader.coverage.gaps(start_ms, end_ms), [_CUT] * is_cut):
+            gaps.setdefault(gap.kind, gap)
+        return Window(start_ms, end_ms, groups, tuple(gaps.values()))

@@ -1,0 +1,59 @@
+"""Selects the topics that a standing query may read. No I/O."""
+
+from collections.abc import Sequence
+from functools import cache
+
+from millstream_metadata.image import Image, TopicState
+from millstream_server.runtime.rpc.access import TOPIC, Access
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search.scope import Scope, names_topic
+from millstream_server.search.standing.windows.model import Gap
+
+#: How a warning names the user with whose permissions a query reads.
+RULE_OWNER = "the rule's owner"
+
+
+class TopicSelection:
+    """The topics of one image. Many queries have the same patterns, so each is matched once."""
+
+    def __init__(self, image: Image, log_topics: LogTopics) -> None:
+        self._image = image
+        self._log_topics = log_topics
+        self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
+
+    def select(self, entries: Sequence[str], access: Access) -> tuple[list[TopicState], list[Gap]]:
+        """Return the readable topics, and a gap for each entry that selects none. A gap does not
+        reveal whether a forbidden topic exists. Raises ServiceError if a pattern is invalid."""
+        topics: dict[str, TopicState] = {}
+        gaps = []
+        for entry in entries:
+            if not names_topic(entry):
+                found = [each for each in self._matching(entry) if access.permits(TOPIC, each.name)]
+                topics.update((topic.name, topic) for topic in found)
+                if not found:
+                    readable = " that the owner may read" if access.enforced else ""
+                    gaps.append(Gap("no_topic", f"no topic{readable} matches {entry!r}"))
+            elif not access.permits(TOPIC, entry):
+                gaps.append(Gap("denied", f"the owner may not read the topic {entry!r}"))
+            elif (topic := self._image.topic(entry)) is None:
+                gaps.append(Gap("no_topic", f"there is no topic {entry!r}"))
+            else:
+                topics[entry] = topic
+        return list(topics.values()), gaps
+
+    def permission_warnings(self, entries: Sequence[str], access: Access) -> list[str]:
+        """Return a warning if the entries select topics that the query may not read."""
+        if not access.enforced:
+            return []
+        scope = Scope(entries, self._log_topics, access)
+        return scope.permission_warnings(self._image, RULE_OWNER)
+
+
+def retention_warnings(topics: Sequence[TopicState], window_ms: int) -> list[str]:
+    """Return a warning if a topic is set to delete lines that are still in the window."""
+    return [
+        f"The window is longer than the retention.ms of {topic.name}, so it lacks the deleted "
+        "lines in a test and after a failover."
+        for topic in topics
+        if (text := topic.configs.get("retention.ms", "")).isdecimal() and int(text) < window_ms
+    ][:1]

@@ -1,0 +1,122 @@
+"""Keeps standing queries up to date, and computes their series for the past."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+
+from millstream.v1.search_service_pb2 import SearchHit
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
+from millstream_server.search.context import SearchContext
+from millstream_server.search.position import PartitionRange
+from millstream_server.search.standing.reading.calls import Calls
+from millstream_server.search.standing.reading.progress import Progress
+from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.standing.windows.model import LineRef, StandingQuery
+
+# A new leader needs a moment before it serves reads. Nobody waits for a longer failure.
+_PATIENCE_MS = 1500
+
+
+class StandingQueries:
+    """The standing queries of one broker. If reading has crashed, ``advance`` and ``settled`` raise
+    its error, and the object must be replaced."""
+
+    def __init__(self, context: SearchContext) -> None:
+        self._progress = Progress(context.log_topics, is_live=True)
+        # Queries of different owners share scans, so the node makes the calls for itself.
+        node = Caller(ANONYMOUS, "", context.routing.node_id)
+        self._calls = Calls(context, self._progress, node)
+        self._owners: dict[str, tuple[str, str]] = {}
+
+    def put(self, name: str, query: StandingQuery, caller: Caller) -> Series:
+        """Add or replace a query, which reads the topics that ``caller.access`` permits. An equal
+        query of the same caller keeps its results."""
+        owner = caller.principal, caller.address
+        if self._owners.get(name) != owner:
+            self._progress.remove(name)
+        self._owners[name] = owner
+        return self._progress.put(name, query, caller.access)
+
+    def remove(self, name: str) -> None:
+        """Remove a query, if it exists."""
+        self._progress.remove(name)
+        self._owners.pop(name, None)
+
+    def advance(self, now_ms: int, oldest_end_ms: int) -> None:
+        """Begin to read up to the present, for the windows that end from ``oldest_end_ms`` to
+        ``now_ms``. If either time moves back, all queries load their windows again."""
+        self._progress.begin_round(now_ms, oldest_end_ms)
+        self._calls.proceed()
+
+    def prefer(self, name: str) -> None:
+        """Let a query with a short window load it before the other queries."""
+        series = self._progress.series.get(name)
+        if series is not None and series.reader is not None and not series.reader.is_preferred:
+            series.reader.is_preferred = True
+            self._calls.regroup()
+
+    async def settled(self, name: str, timeout_s: float) -> bool:
+        """Wait until the latest window of a query waits for no read. False: it timed out."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._calls.settled(name, _PATIENCE_MS)
+                return True
+        return False
+
+    async def read_lines(self, lines: Sequence[LineRef], timeout_s: float) -> list[SearchHit]:
+        """Return the interpreted text of lines, except those that cannot be read in time. The
+        caller checks the permissions."""
+        found = await asyncio.gather(*(self._read_line(line, timeout_s) for line in lines))
+        return [hit for hits in found for hit in hits]
+
+    async def close(self) -> None:
+        """Stop reading."""
+        await self._calls.close()
+
+    async def _read_line(self, line: LineRef, timeout_s: float) -> Sequence[SearchHit]:
+        request = pb.SearchSpanRequest(
+            topic_id=line.topic_id,
+            topic=line.topic,
+            partition=line.partition,
+            start_offset=line.offset,
+            end_offset=line.offset + 1,
+            # After a truncation, the offset may belong to another line.
+            since_ms=line.time_ms,
+            until_ms=line.time_ms + 1,
+            hits_max=1,
+            bytes_max=1,
+            text=True,
+            interpret=True,
+            is_urgent=True,
+        )
+        place = PartitionRange(line.topic, line.topic_id, line.partition)
+        with suppress(ServiceError, TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                response = await self._calls.leaders.search_chunk(place, request)
+                if any(rest.is_archived for rest in response.remaining):
+                    request.is_archived = True
+                    response = await self._calls.leaders.search_chunk(place, request)
+                return response.hits
+        return []
+
+
+async def past_series(
+    context: SearchContext,
+    query: StandingQuery,
+    caller: Caller,
+    first_end_ms: int,
+    last_end_ms: int,
+) -> Series:
+    """Return the series for the windows with these ends. Like a search, it uses the search workers
+    and the caller's quota, and waits for a failover."""
+    progress = Progress(context.log_topics, is_live=False)
+    series = progress.put("", query, caller.access)
+    progress.begin_round(last_end_ms, first_end_ms)
+    calls = Calls(context, progress, caller)
+    try:
+        await calls.settled("", context.failover_ms)
+    finally:
+        await calls.close()
+    return series

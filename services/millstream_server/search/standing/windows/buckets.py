@@ -1,0 +1,167 @@
+"""The time buckets of one query.
+
+Consecutive windows share most of their buckets. The sums of aligned runs of 4, 16, 64 and more
+buckets are therefore cached, so that a window costs about ten merges for each group.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Iterator, Mapping, Sequence
+
+from millstream_server.search.standing.windows.grid import Tier, bucket_of
+from millstream_server.search.standing.windows.model import SAMPLES_MAX, Group, Key
+from millstream_server.search.standing.windows.tallies import Sample, Tallies, Tally, unpacked
+from millstream_server.search.statistics.partial import Partial, Plan
+
+_FAN_OUT = 4
+_LEVELS = 10
+_CACHED_WINDOWS_MAX = 1024
+_CACHED_GROUPS_MAX = 75_000
+_GROUP_BYTES = 150
+
+
+class Buckets:
+    """The tallies of the buckets that have lines."""
+
+    def __init__(self, unit_ms: int, tiers: Sequence[Tier], plan: Plan | None) -> None:
+        self.tiers = tiers
+        self._plan = plan
+        self._widths_ms = [unit_ms * _FAN_OUT**level for level in range(_LEVELS)]
+        self._buckets: dict[int, Tallies] = {}
+        self._starts_ms: list[int] = []
+        self._tallies_bytes = 0
+        # The sums by their width and start, and the groups of windows by their start and end.
+        self._sums: dict[tuple[int, int], Tallies] = {}
+        self._windows: dict[tuple[int, int], tuple[dict[Key, Group], bool]] = {}
+        self._cached_groups = 0
+        # The buckets that have changed since the caches were last used.
+        self._changed: set[int] = set()
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory, in which the cached sums add half to the buckets."""
+        return self._tallies_bytes * 3 // 2 + self._cached_groups * _GROUP_BYTES
+
+    def add(self, key: Key, tally: Tally) -> None:
+        """Add lines that belong into one bucket."""
+        if (start_ms := bucket_of(tally.first_ms, self.tiers)) is not None:
+            self._add(self._bucket(start_ms), key, tally)
+            self._changed.add(start_ms)
+
+    def age(self, tiers: Sequence[Tier]) -> None:
+        """Move on to later tiers, which joins some buckets and drops others."""
+        self._invalidate()
+        self.tiers = tiers
+        for start_ms in self._starts_ms[: bisect_left(self._starts_ms, tiers[-1].start_ms)]:
+            if (target_ms := bucket_of(start_ms, tiers)) != start_ms:
+                self._move(start_ms, target_ms)
+        self._forget([span for span in self._windows if span[1] < tiers[-1].start_ms])
+
+    def shrink(self, bytes_max: int) -> None:
+        """Drop the smallest groups of the largest buckets until the rest fits."""
+        if self._cached_groups * _GROUP_BYTES > bytes_max // 2:
+            self._forget(list(self._windows))
+        while self.size_bytes > bytes_max:
+            largest = max(bucket.size_bytes for bucket in self._buckets.values())
+            for start_ms, bucket in self._buckets.items():
+                if 2 * bucket.size_bytes > largest and self.size_bytes > bytes_max:
+                    self._tallies_bytes -= bucket.size_bytes
+                    bucket.halve()
+                    self._tallies_bytes += bucket.size_bytes
+                    self._drop_sums(start_ms)
+
+    def groups(self, start_ms: int, end_ms: int) -> tuple[Mapping[Key, Group], bool]:
+        """Return the groups of a window, and whether some were dropped."""
+        self._invalidate()
+        if (window := self._windows.get((start_ms, end_ms))) is None:
+            total = Tallies.merged(list(self._parts(start_ms, end_ms)), self._plan)
+            groups = {key: self._group(tally) for key, tally in total.groups.items()}
+            window = self._windows[start_ms, end_ms] = groups, total.is_cut
+            self._cached_groups += len(groups)
+            while (
+                len(self._windows) > _CACHED_WINDOWS_MAX or self._cached_groups > _CACHED_GROUPS_MAX
+            ):
+                self._forget([next(iter(self._windows))])
+        return window
+
+    def newest(self, start_ms: int, end_ms: int, key: Key) -> list[Sample]:
+        """Return the newest lines of a group in a window, the newest first."""
+        self._invalidate()
+        tallies = (part.groups[key] for part in self._parts(start_ms, end_ms) if key in part.groups)
+        samples = sorted((sample for tally in tallies for sample in tally.newest), reverse=True)
+        return list(map(unpacked, samples[:SAMPLES_MAX]))
+
+    def partials(self) -> Iterator[Partial]:
+        """Yield partial statistics that together cover the lines of all windows."""
+        self._invalidate()
+        end_ms = max(self._starts_ms, default=0) + self._widths_ms[0]
+        for part in self._parts(self.tiers[1].start_ms, end_ms):
+            yield from (each.partial for each in part.groups.values() if each.partial is not None)
+
+    def _group(self, tally: Tally) -> Group:
+        value: float | None = tally.count
+        if self._plan is not None and tally.partial is not None:
+            [result] = self._plan.results(tally.partial)
+            value = result.value if result.HasField("value") else None
+        last_ms = unpacked(tally.newest[-1]).time_ms
+        return Group(tally.labels, tally.count, value, tally.first_ms, last_ms)
+
+    def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[Tallies]:
+        """Yield the fewest buckets and sums of the lowest levels that cover a period."""
+        starts_ms = self._starts_ms
+        index, stop = bisect_left(starts_ms, start_ms), bisect_left(starts_ms, end_ms)
+        while index < stop:
+            level, low_ms = 0, starts_ms[index]
+            for width_ms in self._widths_ms[1:levels]:
+                aligned_ms = low_ms - low_ms % width_ms
+                if aligned_ms < start_ms or aligned_ms + width_ms > end_ms:
+                    break
+                level, low_ms = level + 1, aligned_ms
+            yield self._sum(level, low_ms) if level else self._buckets[low_ms]
+            index = bisect_left(starts_ms, low_ms + self._widths_ms[level])
+
+    def _sum(self, level: int, start_ms: int) -> Tallies:
+        width_ms = self._widths_ms[level]
+        if (total := self._sums.get((width_ms, start_ms))) is None:
+            parts = list(self._parts(start_ms, start_ms + width_ms, level))
+            total = self._sums[width_ms, start_ms] = Tallies.merged(parts, self._plan)
+        return total
+
+    def _bucket(self, start_ms: int) -> Tallies:
+        if (bucket := self._buckets.get(start_ms)) is None:
+            bucket = self._buckets[start_ms] = Tallies()
+            insort(self._starts_ms, start_ms)
+        return bucket
+
+    def _add(self, bucket: Tallies, key: Key, tally: Tally) -> None:
+        self._tallies_bytes -= bucket.size_bytes
+        bucket.add(key, tally)
+        self._tallies_bytes += bucket.size_bytes
+
+    def _move(self, start_ms: int, target_ms: int | None) -> None:
+        source = self._buckets.pop(start_ms)
+        self._starts_ms.remove(start_ms)
+        self._tallies_bytes -= source.size_bytes
+        self._drop_sums(start_ms)
+        if target_ms is not None:
+            target = self._bucket(target_ms)
+            target.is_cut |= source.is_cut
+            for key, tally in source.groups.items():
+                self._add(target, key, tally)
+            self._drop_sums(target_ms)
+
+    def _invalidate(self) -> None:
+        if not self._changed:
+            return
+        for start_ms in self._changed:
+            self._drop_sums(start_ms)
+        low_ms, high_ms = min(self._changed), max(self._changed)
+        self._forget([span for span in self._windows if span[0] <= high_ms and low_ms < span[1]])
+        self._changed.clear()
+
+    def _drop_sums(self, start_ms: int) -> None:
+        for width_ms in self._widths_ms[1:]:
+            self._sums.pop((width_ms, start_ms - start_ms % width_ms), None)
+
+    def _forget(self, spans: list[tuple[int, int]]) -> None:
+        for span in spans:
+            self._cached_groups -= len(self._windows.pop(span)[0])

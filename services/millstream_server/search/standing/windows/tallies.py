@@ -1,0 +1,122 @@
+"""The mergeable results of a standing query for one period."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from millstream_server.search.standing.windows.model import SAMPLES_MAX, Key
+from millstream_server.search.statistics.partial import Partial, Plan
+
+GROUPS_MAX = 5000
+# The memory of a tally and its samples, and of a label without its text.
+_TALLY_BYTES = 350
+_LABEL_BYTES = 100
+_OFFSET_BITS = 64
+_PARTITION_BITS = 24
+
+
+class Sample(NamedTuple):
+    """A line in the query's partition with this index."""
+
+    time_ms: int
+    partition_index: int
+    offset: int
+
+
+def packed(time_ms: int, partition_index: int, offset: int) -> int:
+    """Return a number that sorts like a sample, and needs a third of its memory."""
+    return (time_ms << _PARTITION_BITS | partition_index) << _OFFSET_BITS | offset
+
+
+def unpacked(sample: int) -> Sample:
+    """Reverse ``packed``."""
+    rest, offset = divmod(sample, 1 << _OFFSET_BITS)
+    return Sample(*divmod(rest, 1 << _PARTITION_BITS), offset)
+
+
+class Tally(Struct, gc=False):
+    """The lines of one group in one period."""
+
+    #: The spelling that sorts first, which does not depend on the order of merges.
+    labels: tuple[str, ...]
+    count: int
+    first_ms: int
+    #: The newest lines as packed samples, the newest last.
+    newest: list[int]
+    partial: Partial | None
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the tally's memory."""
+        labels_bytes = _LABEL_BYTES * len(self.labels) + sum(map(len, self.labels))
+        partial_bytes = 0 if self.partial is None else self.partial.size_bytes
+        return _TALLY_BYTES + labels_bytes + partial_bytes
+
+    def merge(self, other: "Tally") -> None:
+        """Add the lines of another tally, which stays unchanged."""
+        self.labels = min(self.labels, other.labels)
+        self.count += other.count
+        self.first_ms = min(self.first_ms, other.first_ms)
+        self.newest = sorted(self.newest + other.newest)[-SAMPLES_MAX:]
+        if self.partial is not None and other.partial is not None:
+            self.partial.merge(other.partial)
+
+
+class Tallies:
+    """The groups of one period."""
+
+    __slots__ = ("groups", "is_cut", "size_bytes")
+
+    def __init__(self) -> None:
+        self.groups: dict[Key, Tally] = {}
+        #: Some groups were dropped, so the counts are lower bounds.
+        self.is_cut = False
+        #: The memory of the tallies that were passed to ``add``.
+        self.size_bytes = 0
+
+    def add(self, key: Key, tally: Tally) -> None:
+        """Take ownership of a tally."""
+        own = self.groups.setdefault(key, tally)
+        if own is not tally:
+            self.size_bytes -= own.size_bytes
+            own.merge(tally)
+        self.size_bytes += own.size_bytes
+        if len(self.groups) > GROUPS_MAX:
+            self.halve()
+
+    def halve(self) -> None:
+        """Drop the half of the groups that has the fewest lines."""
+        self._keep(len(self.groups) // 2)
+        self.size_bytes = sum(tally.size_bytes for tally in self.groups.values())
+
+    @classmethod
+    def merged(cls, periods: Sequence["Tallies"], plan: Plan | None) -> "Tallies":
+        """Return the sum of some periods. It shares their objects, so it is valid only until one
+        of them changes."""
+        if len(periods) == 1:
+            return periods[0]
+        parts: dict[Key, list[Tally]] = {}
+        for period in periods:
+            for key, tally in period.groups.items():
+                parts.setdefault(key, []).append(tally)
+        result = cls()
+        result.groups = {key: _sum_of(tallies, plan) for key, tallies in parts.items()}
+        result.is_cut = any(period.is_cut for period in periods)
+        if len(parts) > GROUPS_MAX:
+            result._keep(GROUPS_MAX)
+        return result
+
+    def _keep(self, count: int) -> None:
+        self.groups = dict(sorted(self.groups.items(), key=lambda item: -item[1].count)[:count])
+        self.is_cut = True
+
+
+def _sum_of(tallies: list[Tally], plan: Plan | None) -> Tally:
+    first = tallies[0]
+    if len(tallies) == 1:
+        return first
+    total = Tally(first.labels, 0, first.first_ms, [], None if plan is None else plan.new())
+    for tally in tallies:
+        total.merge(tally)
+    return total

@@ -1,0 +1,160 @@
+"""Computes partial statistics from columns, with the same results as ``FieldValues.add``."""
+
+import math
+from collections import Counter
+from collections.abc import Iterator
+from decimal import Decimal
+from itertools import pairwise
+
+import numpy as np
+
+from millstream_server.sealing.columns.cells import IRREGULAR, as_readings
+from millstream_server.sealing.columns.table import FieldTable, Floats, Integers, group_rows
+from millstream_server.search.language.numbers import number_in
+from millstream_server.search.statistics import percentiles
+from millstream_server.search.statistics.distinct import hash_of
+from millstream_server.search.statistics.field_values import (
+    EXACT,
+    LARGE,
+    OBJECT,
+    FieldValues,
+    text_in_cell,
+)
+from millstream_server.search.statistics.partial import Input, Partial, Plan
+
+# No two decimals of up to 15 digits denote the same double.
+_DIGITS_LIMIT = 1e15
+_DECIMALS = (0, 3, 6, 9)
+# Each half of such a decimal's bits can be added up in a double without rounding.
+_HALF_BITS = 25
+_BORDER_DISTANCE = 1e-6
+
+
+def partials_of(
+    plan: Plan, table: FieldTable, rows: Integers, groups: Integers, group_count: int
+) -> list[Partial]:
+    """Return the partial of each group. ``groups`` has the group of each of these regular rows."""
+    partials = [plan.new() for _ in range(group_count)]
+    for index, source in enumerate(plan.inputs):
+        _fill([partial.inputs[index] for partial in partials], source, table, rows, groups)
+    return partials
+
+
+def _fill(
+    results: list[FieldValues], source: Input, table: FieldTable, rows: Integers, groups: Integers
+) -> None:
+    cells = table.cells(source.field.name)
+    codes = cells.codes.take(rows)
+    texts: dict[int, str] = {}
+    for code in np.flatnonzero(np.bincount(codes)).tolist():
+        cell = cells.distinct[code]
+        if cell is not IRREGULAR and (text := text_in_cell(as_readings(cell))) is not None:
+            texts[code] = text
+    is_left = np.zeros(len(cells.distinct), bool)
+    if source.is_distinct:
+        is_left[[code for code, text in texts.items() if text == OBJECT]] = True
+        hashes, has_hash = np.zeros(len(is_left), np.uint64), np.zeros(len(is_left), bool)
+        hashes[list(texts)], has_hash[list(texts)] = list(map(hash_of, texts.values())), True
+        used = (has_hash & ~is_left).take(codes)
+        _add_hashes(results, groups[used], hashes.take(codes[used]))
+    else:
+        is_left[list(texts)] = True
+        if (stored := table.numbers.get(source.field.name)) is not None:
+            numbers = stored.take(rows)
+        else:
+            parsed = np.full(len(is_left), np.nan)
+            parsed[list(texts)] = list(map(_double, texts.values()))
+            is_left &= np.isnan(parsed)
+            numbers = parsed.take(codes)
+        used = ~np.isnan(numbers)
+        _set_numbers(results, groups[used], numbers[used])
+        if source.needs_total:
+            _add_totals(results, groups[used], numbers[used])
+    if is_left.any():
+        left = is_left.take(codes)
+        groups, codes = groups[left], codes[left]
+        pairs, examples = group_rows(len(codes), [groups, codes])
+        for row, frequency in zip(examples.tolist(), np.bincount(pairs).tolist(), strict=True):
+            results[groups[row]].add(texts[codes[row]], frequency)
+
+
+def _double(text: str) -> float:
+    """Return NaN unless a text is a number that a double stands for."""
+    number = number_in(text)
+    return number if number is not None and abs(number) < LARGE else math.nan
+
+
+def _by_group(groups: Integers, group_count: int) -> tuple[Integers, Iterator[tuple[int, int]]]:
+    """Return the order that sorts rows by group, and the start and the end of each group in it."""
+    # numpy sorts integers of up to 16 bits in linear time.
+    order = np.argsort(groups.astype(np.min_scalar_type(group_count)), kind="stable")
+    return order, pairwise([0, *np.bincount(groups, minlength=group_count).cumsum().tolist()])
+
+
+def _add_hashes(results: list[FieldValues], groups: Integers, hashes: Integers) -> None:
+    order, bounds = _by_group(groups, len(results))
+    ordered = hashes.take(order).tolist()
+    for result, (start, end) in zip(results, bounds, strict=True):
+        assert result.distinct is not None
+        result.used += end - start
+        result.distinct.add(ordered[start:end])
+
+
+def _set_numbers(results: list[FieldValues], groups: Integers, numbers: Floats) -> None:
+    """Set everything but the totals of results that are still empty."""
+    order, bounds = _by_group(groups, len(results))
+    numbers = numbers.take(order)
+    for result, (start, end) in zip(results, bounds, strict=True):
+        if start < end:
+            own = numbers[start:end]
+            own.sort()
+            result.used = end - start
+            result.low, result.high = Decimal(repr(own.item(0))), Decimal(repr(own.item(-1)))
+            if result.distribution is not None:
+                _set_distribution(result.distribution, own)
+
+
+def _set_distribution(distribution: percentiles.Distribution, ordered: Floats) -> None:
+    if len(ordered) <= percentiles.EXACT_NUMBERS_MAX:
+        distribution.numbers.update(Counter(ordered.tolist()))
+        return
+    distinct, frequencies = _runs(ordered)
+    if len(distinct) <= percentiles.EXACT_NUMBERS_MAX:
+        distribution.numbers.update(zip(distinct.tolist(), frequencies.tolist(), strict=True))
+    else:
+        bins, frequencies = _runs(_bins(distinct).repeat(frequencies))
+        distribution.bins.update(zip(bins.astype(int).tolist(), frequencies.tolist(), strict=True))
+
+
+def _runs(ordered: Floats) -> tuple[Floats, Integers]:
+    """Return the distinct numbers of a sorted array, and their frequencies."""
+    borders = np.concatenate(([True], ordered[1:] != ordered[:-1], [True])).nonzero()[0]
+    return ordered[borders[:-1]], borders[1:] - borders[:-1]
+
+
+def _bins(numbers: Floats) -> Floats:
+    keys = np.log(np.abs(numbers) + (numbers == 0)) / math.log(percentiles.mapping().gamma)
+    bins: Floats = np.copysign(np.ceil(keys) + percentiles.KEY_OFFSET, numbers)
+    # numpy may round a logarithm differently, so the library decides near the border of a bin.
+    near = np.abs(keys - np.rint(keys)) < _BORDER_DISTANCE
+    bins[near] = list(map(percentiles.bin_of, numbers[near].tolist()))
+    return bins
+
+
+def _add_totals(results: list[FieldValues], groups: Integers, numbers: Floats) -> None:
+    for group, term in _terms(groups, numbers):
+        results[group].total = EXACT.add(results[group].total or 0, term)
+
+
+def _terms(groups: Integers, numbers: Floats) -> Iterator[tuple[int, Decimal]]:
+    """Yield the terms of each group's exact sum. Short decimals are added up as integers."""
+    for decimals in _DECIMALS:
+        scaled = np.rint(numbers * 10**decimals)
+        fits = (scaled / 10**decimals == numbers) & (np.abs(scaled) < _DIGITS_LIMIT)
+        integers, owners = scaled[fits].astype(np.int64), groups[fits]
+        highs = np.bincount(owners, integers >> _HALF_BITS).tolist()
+        lows = np.bincount(owners, integers & ((1 << _HALF_BITS) - 1)).tolist()
+        for group, (high, low) in enumerate(zip(highs, lows, strict=True)):
+            yield group, EXACT.scaleb((int(high) << _HALF_BITS) + int(low), -decimals)
+        groups, numbers = groups[~fits], numbers[~fits]
+    yield from zip(groups.tolist(), map(Decimal, map(repr, numbers.tolist())), strict=True)

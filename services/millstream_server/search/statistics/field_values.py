@@ -1,0 +1,134 @@
+"""The values that one field has in one group, reduced to what its statistics need."""
+
+import math
+from decimal import Context, Decimal
+
+from msgspec import Struct
+
+from millstream.v1.search_service_pb2 import SearchStatistic
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.sealing.columns.cells import Readings
+from millstream_server.search.language.groups import labels_of
+from millstream_server.search.language.numbers import number_in
+from millstream_server.search.language.values import normalized
+from millstream_server.search.statistics.distinct import DistinctValues, hash_of
+from millstream_server.search.statistics.names import Statistic
+from millstream_server.search.statistics.percentiles import Distribution
+
+#: Has enough digits for any sum of doubles, so it never rounds one.
+EXACT = Context(prec=800)
+#: A double holds every integer of a smaller magnitude.
+LARGE = 1 << 53
+#: Stands for an object, which is neither a number nor comparable.
+OBJECT = "{…}"
+_EXAMPLE_LENGTH_MAX = 40
+_BASE_BYTES = 600
+_ENTRY_BYTES = 70
+
+
+def texts_in_line(field: Field, line: Line) -> list[str]:
+    """Return the distinct values of a field. As in SQL, null is not a value."""
+    texts = field.shown_texts(line)
+    if field.is_level and (labels := labels_of(field, line)) != [""]:
+        texts = labels
+    if not texts:
+        return [OBJECT] if field.exists(line) else []
+    if len(texts) > 1:
+        texts = list({normalized(text): text for text in texts}.values())
+    return [text for text in texts if text != "null"]
+
+
+def text_in_cell(cell: Readings) -> str | None:
+    """Return the only result of ``texts_in_line`` for a line with this cell, if there is one."""
+    if cell.value is None:
+        return OBJECT if cell.exists else None
+    return None if cell.value == "null" else cell.value
+
+
+class FieldValues(Struct, array_like=True, gc=False):
+    """Holds either numbers or distinct values. Members that no statistic needs are None.
+
+    A fraction counts as the shortest decimal that denotes its double, so 0.1 + 0.2 is 0.3.
+    """
+
+    total: Decimal | None
+    distribution: Distribution | None
+    distinct: DistinctValues | None
+    used: int = 0
+    low: Decimal = Decimal("Infinity")
+    high: Decimal = Decimal("-Infinity")
+    skipped: int = 0
+    #: The start of the skipped value that sorts last, in quotes.
+    example: str = ""
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory in use."""
+        size_bytes = _BASE_BYTES
+        if (distribution := self.distribution) is not None:
+            size_bytes += _ENTRY_BYTES * len(distribution.bins or distribution.numbers)
+        if (distinct := self.distinct) is not None:
+            size_bytes += _ENTRY_BYTES * len(distinct.hashes) + len(distinct.registers)
+        return size_bytes
+
+    def add(self, text: str, frequency: int = 1) -> None:
+        """Add a value that some lines have."""
+        if self.distinct is not None and text != OBJECT:
+            self.used += frequency
+            self.distinct.add((hash_of(text),))
+        elif (number := number_in(text)) is None or math.isinf(number):
+            self.skipped += frequency
+            self.example = max(self.example, repr(text[:_EXAMPLE_LENGTH_MAX]))
+        else:
+            exact = Decimal(repr(number))
+            self.used += frequency
+            self.low, self.high = min(self.low, exact), max(self.high, exact)
+            if self.total is not None:
+                self.total = EXACT.fma(exact, frequency, self.total)
+            if self.distribution is not None:
+                self.distribution.add({float(number): frequency})
+
+    def merge(self, other: "FieldValues") -> None:
+        """Add the values of other lines."""
+        self.used += other.used
+        self.low, self.high = min(self.low, other.low), max(self.high, other.high)
+        self.skipped += other.skipped
+        self.example = max(self.example, other.example)
+        if self.total is not None and other.total is not None:
+            self.total = EXACT.add(self.total, other.total)
+        if self.distribution is not None and other.distribution is not None:
+            self.distribution.merge(other.distribution)
+        if self.distinct is not None and other.distinct is not None:
+            self.distinct.merge(other.distinct)
+
+    def value(self, statistic: Statistic) -> tuple[Decimal | float | None, float]:
+        """Return a statistic and its relative error."""
+        function = statistic.function
+        if self.distinct is not None:
+            return self.distinct.count()
+        if not self.used:
+            return None, 0
+        if function in ("sum", "avg"):
+            assert self.total is not None
+            return self.total if function == "sum" else float(
+                EXACT.divide(self.total, self.used)
+            ), 0
+        if function in ("min", "max"):
+            return self.low if function == "min" else self.high, 0
+        rank = math.ceil(statistic.share * self.used)
+        if not 1 < rank < self.used:
+            return float(self.high if rank == self.used else self.low), 0
+        assert self.distribution is not None
+        number, error = self.distribution.at_rank(rank)
+        return max(float(self.low), min(number, float(self.high))), error
+
+    def result(self, statistic: Statistic) -> SearchStatistic:
+        """Return a statistic as the API reports it."""
+        value, error = self.value(statistic)
+        result = SearchStatistic(relative_error=error, skipped_values=self.skipped)
+        if value is not None:
+            result.value = rounded = float(value) or 0.0  # Zero has no sign.
+            is_large = isinstance(value, Decimal) and abs(rounded) >= LARGE
+            if is_large and (value == int(value) or math.isinf(rounded)):
+                result.large_integer = str(int(value))
+        return result

@@ -1,0 +1,101 @@
+"""The partial statistics of a group, which workers compute and brokers merge.
+
+Brokers exchange partials as MessagePack arrays, so their structs may only gain members at the end.
+"""
+
+from collections.abc import Iterable, Sequence
+from decimal import Decimal
+from functools import lru_cache
+
+from msgspec import Struct, msgpack
+
+from millstream.v1.search_service_pb2 import SearchStatistic
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.search.statistics.distinct import DistinctValues
+from millstream_server.search.statistics.field_values import FieldValues, texts_in_line
+from millstream_server.search.statistics.names import parse_statistic
+from millstream_server.search.statistics.percentiles import Distribution
+
+_ZERO = Decimal(0)
+
+
+class Partial(Struct, array_like=True, gc=False):
+    """The values of some lines, for each input of a plan."""
+
+    inputs: list[FieldValues]
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory in use."""
+        return sum(values.size_bytes for values in self.inputs)
+
+    def add(self, texts: Sequence[Sequence[str]]) -> None:
+        """Add a line by its ``Plan.texts``."""
+        for values, own in zip(self.inputs, texts, strict=True):
+            for text in own:
+                values.add(text)
+
+    def merge(self, other: "Partial") -> None:
+        """Add the lines of another partial, which is neither changed nor shared."""
+        for values, others in zip(self.inputs, other.inputs, strict=True):
+            values.merge(others)
+
+    def encode(self) -> bytes:
+        """Return the form that is sent, which takes about a tenth of the memory."""
+        return msgpack.encode(self)
+
+
+class Input:
+    """A field whose numbers, or else whose distinct values, some statistics need."""
+
+    def __init__(self, name: str, functions: set[str]) -> None:
+        self.field = Field(name)
+        self.is_distinct = "distinct" in functions
+        self.needs_total = not functions.isdisjoint(("sum", "avg"))
+        self.needs_distribution = "percentile" in functions
+
+    def new(self) -> FieldValues:
+        """Return the values of no lines."""
+        return FieldValues(
+            _ZERO if self.needs_total else None,
+            Distribution() if self.needs_distribution else None,
+            DistinctValues() if self.is_distinct else None,
+        )
+
+
+class Plan:
+    """The statistics of a count. Those of the same field share their work."""
+
+    def __init__(self, names: Iterable[str]) -> None:
+        """Raises ValueError if a name is invalid."""
+        self.statistics = [parse_statistic(name) for name in names]
+        functions: dict[tuple[str, bool], set[str]] = {}
+        #: The index in ``inputs`` for each statistic.
+        self.input_indexes: list[int] = []
+        for function, field, _ in self.statistics:
+            functions.setdefault(key := (field, function == "distinct"), set()).add(function)
+            self.input_indexes.append(list(functions).index(key))
+        self.inputs = [Input(field, needed) for (field, _), needed in functions.items()]
+        self.fields = list(dict.fromkeys(field for field, _ in functions))
+        self.decode = msgpack.Decoder(Partial).decode
+
+    def new(self) -> Partial:
+        """Return the partial of no lines."""
+        return Partial([source.new() for source in self.inputs])
+
+    def texts(self, line: Line) -> list[list[str]]:
+        """Return a line's values for each input."""
+        return [texts_in_line(source.field, line) for source in self.inputs]
+
+    def results(self, partial: Partial) -> list[SearchStatistic]:
+        """Return the result of each statistic."""
+        return [
+            partial.inputs[index].result(statistic)
+            for statistic, index in zip(self.statistics, self.input_indexes, strict=True)
+        ]
+
+
+@lru_cache(maxsize=256)
+def plan_for(*names: str) -> Plan:
+    """Return a shared plan. Raises ValueError."""
+    return Plan(names)

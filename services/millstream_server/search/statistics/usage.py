@@ -1,0 +1,33 @@
+"""Reports the values that statistics could not use."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from millstream_protocol.v1.partition_search_service_pb2 import ValueUsage
+from millstream_server.search.language.values import quoted_name
+from millstream_server.search.statistics.field_values import FieldValues
+from millstream_server.search.statistics.partial import Plan
+
+
+def total_usage(parts: Sequence[ValueUsage | FieldValues]) -> ValueUsage:
+    """Add up the usage of one input's values."""
+    return ValueUsage(
+        used=sum(part.used for part in parts),
+        skipped=sum(part.skipped for part in parts),
+        example=max((part.example for part in parts), default=""),
+    )
+
+
+def usage_warnings(
+    plan: Plan, usages: Sequence[ValueUsage], explained: Collection[str]
+) -> Iterator[str]:
+    """Yield the warnings for a count with hits. The ``explained`` fields are known to be absent."""
+    for source, usage in zip(plan.inputs, usages, strict=True):
+        name = quoted_name(source.field.name)
+        if usage.skipped:
+            reason = f"Only numbers count, and {usage.example} is not a number."
+            if source.is_distinct:
+                reason = "Objects cannot be compared, so name a field within them."
+            total = usage.used + usage.skipped
+            yield f"Statistics skipped {usage.skipped:,} of {total:,} values of {name}. {reason}"
+        elif not usage.used and source.field.name not in explained:
+            yield f"No counted line has a value in the field {name}."

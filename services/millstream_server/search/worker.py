@@ -1,0 +1,63 @@
+"""A search worker: the process that reads and scans chunks for its broker."""
+
+import time
+from collections.abc import Callable
+from functools import cache
+
+from millstream.record import CorruptBatchError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.system.worker_process import serve
+from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.scan.split_pieces import examine_split_lines
+
+# A scan stops after this much CPU time, so that searches take turns.
+_SCAN_S = 0.1
+
+
+def run_task(task: pb.ScanTask) -> pb.ScanResult:
+    """Read and scan a chunk."""
+    if task.HasField("split_lines"):
+        return pb.ScanResult(findings=examine_split_lines(task))
+    scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
+    begin_s = time.process_time()
+    wall_s, cpu_s = time.monotonic() + _SCAN_S, begin_s + _SCAN_S
+    try:
+        # The wall clock is cheaper to read, and passes the limit first.
+        result = scan_source(
+            task, lambda: time.monotonic() > wall_s and time.process_time() > cpu_s
+        )
+    except (OSError, CorruptBatchError, UnreadableError) as error:
+        return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
+    outcome = result.missing if result.HasField("missing") else result.response
+    outcome.worker_us = round(1e6 * (time.process_time() - begin_s))
+    return result
+
+
+def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
+    segment = task.segment
+    if not (data := segment.frames):
+        with open(segment.path, "rb") as file:
+            file.seek(segment.position)
+            data = file.read(segment.size_bytes)
+    aborted = () if task.request.for_erasure else segment.aborted
+    source = BatchSource(data, log_append_time=segment.log_append_time, aborted=aborted)
+    if task.request.standing:  # A worker that only searches need not load numpy.
+        from millstream_server.search.scan.shared.shared_scan import shared_scan
+
+        return pb.ScanResult(response=shared_scan(source, task.request, is_late))
+    return pb.ScanResult(response=scan(source, task.request, is_late))
+
+
+@cache
+def _sealed_scanner() -> Callable[[pb.ScanTask, Callable[[], bool]], pb.ScanResult]:
+    """Import pyarrow on first use, because that takes longer than the rest of a worker's start."""
+    from millstream_server.runtime.system.production import SystemFiles
+    from millstream_server.search.scan.sealed.scanner import SealedScanner
+
+    return SealedScanner(SystemFiles()).scan
+
+
+if __name__ == "__main__":
+    serve(lambda task: run_task(pb.ScanTask.FromString(task)).SerializeToString())

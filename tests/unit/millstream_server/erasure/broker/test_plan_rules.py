@@ -1,0 +1,174 @@
+"""A plan covers every offset that may have the text, and admits what it could not examine."""
+
+import pytest
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, set_aside_id
+from millstream_server.erasure.rules import offsets
+from millstream_server.erasure.rules.plans import (
+    add_matches,
+    backup_warnings,
+    check_request,
+    check_set_aside_support,
+    unscanned_topics,
+    without_dropped,
+)
+from millstream_server.erasure.rules.selection import Target
+from millstream_server.erasure.rules.split_lines import Piece, SplitLines
+from millstream_server.erasure.wire import decode_erasure, encode_records
+from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
+from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
+
+
+@pytest.mark.parametrize(
+    ("wanted", "advice"),
+    [
+        ({"query": " "}, "topic trim"),
+        ({"query": 'user~"hunter2("'}, "invalid at character"),
+        ({"query": "hunter2", "since_ms": 5, "until_ms": 5}, "later"),
+    ],
+)
+def test_an_invalid_request_is_rejected_without_quoting_it(wanted, advice):
+    with pytest.raises(ServiceError, match=advice) as raised:
+        check_request(pb.PlanErasureRequest(**wanted))
+    assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        *('""', "' '", "*", "**", 'a OR ""', 'service=api ""', 'hunter2 NOT ""', "a OR (b *)"),
+        *('user=""', 'user!=""', 'user===""', "user=**", 'user~""', 'user>""', 'user in (a, "")'),
+        *('"password":""', "message=*", 'message~".*"', "message~."),
+    ],
+)
+def test_a_term_that_is_blank_or_matches_every_line_is_rejected(query):
+    with pytest.raises(ServiceError, match="unset variable, or use `millstream topic trim`"):
+        check_request(pb.PlanErasureRequest(query=query))
+
+
+def test_a_condition_without_a_value_is_rejected():
+    with pytest.raises(ServiceError, match="invalid at character 10"):
+        check_request(pb.PlanErasureRequest(query="password="))
+
+
+@pytest.mark.parametrize(
+    "query", ["password=*", '"*"', "q", "hun*2", "user!=ann", 'token~".*"', '{"a":"b","c":""}']
+)
+def test_a_term_that_selects_some_lines_is_accepted(query):
+    check_request(pb.PlanErasureRequest(query=query))
+
+
+def test_the_further_records_are_unknown_once_an_older_leader_has_taken_part():
+    summary = pb.ErasurePlan(further_record_count=0)
+    current = FindMatchesResponse(further_record_count=2)
+    for _ in range(2):
+        add_matches(summary, "logs", current, anywhere=False)
+    assert summary.further_record_count == 4
+    for found in (FindMatchesResponse(), current):
+        add_matches(summary, "logs", found, anywhere=False)
+        assert not summary.HasField("further_record_count")
+
+
+def test_a_leader_that_ignores_anywhere_fails_the_plan():
+    with pytest.raises(ServiceError, match="upgrade all brokers"):
+        add_matches(pb.ErasurePlan(), "logs", FindMatchesResponse(), anywhere=True)
+
+
+def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_topic():
+    targets = [Target("logs", LOGS, [0]), Target("gone", b"id", [0], is_deleted=True)]
+    records = pb.ErasedRecords(unscanned=[{"topic_id": each.topic_id} for each in targets])
+    assert unscanned_topics(records, targets, ["*"], IMAGE) == []
+    assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
+    backed_up = with_erasures(destinations={"url": BackupDestination()})
+    assert unscanned_topics(records, targets, ["*"], backed_up) == ["gone", "logs"]
+
+
+def test_unscanned_records_that_earlier_erasures_have_dropped_need_no_warning():
+    def unscanned(start, end, partition=0):
+        return pb.UnscannedRange(partition=partition, start_offset=start, end_offset=end)
+
+    records = pb.ErasedRecords(unscanned=[unscanned(0, 9), unscanned(0, 10), unscanned(0, 1, 1)])
+    remaining = without_dropped(records, [unscanned(5, 9), unscanned(0, 5), unscanned(10, 12)])
+    assert list(remaining.unscanned) == [unscanned(0, 10), unscanned(0, 1, 1)]
+
+
+def test_a_plan_names_the_backups_that_may_have_records_which_the_cluster_lacks():
+    backed_up = with_erasures(destinations={"file:///b": BackupDestination()})
+    summary = pb.ErasurePlan(record_counts={"logs": 0})
+    assert backup_warnings(summary, IMAGE, "") == []
+    assert "`millstream backup file:///b`" in backup_warnings(summary, backed_up, "")[0]
+    summary.record_counts["logs"] = 1
+    [warning] = backup_warnings(summary, backed_up, "file:///a/backups")
+    assert "delete file:///a/backups" in warning
+    for _ in range(2):
+        add_matches(summary, "logs", FindMatchesResponse(has_lost_records=True), anywhere=False)
+    [warning] = summary.warnings
+    assert "backup --force" in warning
+
+
+def test_set_aside_matches_in_the_place_of_other_records_are_stored_apart():
+    others = ErasedRun(0, 1, 1), ErasedRun(3, 4, 1), ErasedRun(14, 15, 2)
+    runs = [*others, ErasedRun(12, 13, 1)]
+    shared, apart = offsets.divide_set_aside(runs, range(2, 10), lambda _: 1, ErasedOffsets(), 2)
+    assert (shared.runs, apart.runs) == ((ErasedRun(12, 13, 1),), others)
+    partitions = {set_aside_id(b"0123456789abcdef", 2): ErasedOffsets([ErasedRun(3, 4, 1)])}
+    golden = b"\n\x24\n\x1a0123456789abcdef/set-aside\x10\x02\x18\x01\x22\x02\x03\x01"
+    assert encode_records(partitions).SerializeToString() == golden
+    records = pb.ErasedRecords.FromString(golden)
+    assert decode_erasure(1, records).partitions == partitions
+    current = DescribeErasingResponse(erases_set_aside_records=True)
+    check_set_aside_support(records, [current, None])
+    with pytest.raises(ServiceError, match="upgrade all brokers"):
+        check_set_aside_support(records, [current, DescribeErasingResponse()])
+
+
+def test_trimmed_offsets_that_the_backup_lacks_are_unscanned():
+    assert offsets.unscanned_offsets([], 0) == []
+    assert offsets.unscanned_offsets([range(5), range(5, 9)], 9) == []
+    gaps = [range(2), range(5, 7), range(8, 10)]
+    assert offsets.unscanned_offsets([range(2, 5), range(7, 8)], 10) == gaps
+
+
+def test_only_nearby_ranges_are_read_together():
+    ranges = [range(90_000, 90_001), range(5, 100), range(10, 20), range(200, 201)]
+    assert offsets.bridged(ranges) == [range(5, 201), range(90_000, 90_001)]
+
+
+@pytest.mark.parametrize(
+    ("run", "expected"),
+    [
+        (ErasedRun(3, 4, 1), False),
+        (ErasedRun(3, 5, 1), True),
+        (ErasedRun(3, 5, 2), False),
+        (ErasedRun(10, 12, 1), False),
+    ],
+)
+def test_a_set_aside_match_must_not_name_another_record_of_the_log(run, expected):
+    own = ErasedOffsets([ErasedRun(3, 4, 1)])
+    assert offsets.names_other_records([run], range(10), lambda _: 1, own) == expected
+
+
+@pytest.mark.parametrize("bytes_max", [1, 8, 12, 1000])
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [("bc", "a"), ("de", "a"), ("fg", "a"), ("aaa hhh", "a"), ("NOT hhh", "b"), ("bx", "")],
+)
+def test_windows_give_the_same_result_as_whole_lines(query, expected, bytes_max):
+    stored = [("a", b"aaab"), ("b", b"xxxx"), ("a", b"cccd"), ("a", b"eeef"), ("a", b"ghhh")]
+    values = {Piece(offset, 1, name, 4): value for offset, (name, value) in enumerate(stored)}
+    erasure = ErasureQuery(query, anywhere=False)
+    lines = SplitLines(erasure, [*reversed(values), *values])
+    for portion in lines.portions(bytes_max):
+        assert sum(map(len, portion)) <= max(2, bytes_max // 4)
+        for window in portion:
+            pieces = [LineContent(None, values[piece], ()) for piece in window]
+            lines.add_reaches(window[0].split_id, erasure.reaches_in("logs", pieces))
+    matching = [piece for line in lines.matching(erasure.reach) for piece in line]
+    assert matching == [piece for piece in values if piece.split_id == expected]

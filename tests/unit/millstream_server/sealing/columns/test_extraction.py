@@ -1,0 +1,187 @@
+"""Extracted cells equal the parser's results, although few lines are parsed."""
+
+import json
+from itertools import product
+from random import Random
+
+import numpy as np
+import pytest
+
+from millstream._search.deep_json import DEPTH_MAX
+from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.fine_time import nanos_of
+from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.levels import line_rank, rank_of
+from millstream_server.sealing.columns import extraction
+from millstream_server.sealing.columns.cells import IRREGULAR, Readings, as_readings, cell_of
+from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.nanos import NanosColumn
+from millstream_server.sealing.columns.shapes import decoding
+from tests.fakes.disguised_lines import MUTATIONS
+from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
+from tests.log_formats import WRAPPERS
+
+pytestmark = pytest.mark.slow
+
+
+def cells_of(field, *texts, headers=()):
+    lines = Lines([text.encode() for text in texts], [headers] * len(texts))
+    return extract([field], lines).cells(field).at(np.arange(len(texts)))
+
+
+def extracted_nanos(values, times_ms):
+    nanos = NanosColumn(values, np.array(times_ms))
+    extract(["level"], Lines(values, None), on_plain_json=nanos.add)
+    return nanos.finish().tolist()
+
+
+def check_extraction(fields, lines):
+    parsed = [lines.line(row) for row in range(len(lines.values))]
+    for name, cells in extract(fields, lines).columns.items():
+        field = Field(name)
+        for line, cell in zip(parsed, cells.at(np.arange(len(parsed))), strict=True):
+            assert cell == cell_of(field, line), (name, line.text, line.headers)
+            if cell is IRREGULAR:
+                continue
+            readings = as_readings(cell)
+            assert set(readings.texts) == set(field.texts(line))
+            assert readings.exists == field.exists(line)
+            rank = line_rank(line, field)[0] if field.is_level else None
+            if field.is_level:
+                assert rank_of(readings.value or "") == rank
+            if rank is None:
+                assert [readings.value] == (field.shown_texts(line) or [None])
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_cells_of_odd_lines_equal_the_results_of_the_parser(seed, monkeypatch):
+    random = Random(seed)
+    for _ in range(30):
+        monkeypatch.setattr(extraction, "_BLOCK_LINES", random.choice((3, 25, 999)))
+        monkeypatch.setattr(decoding, "_SAMPLE_LINES", random.choice((1, 99)))
+        monkeypatch.setattr(decoding, "_LINES_PER_MISFIT_MIN", random.choice((1, 99)))
+        fields = random.choice((FIELDS, ["level"], random.sample(FIELDS, 3)))
+        check_extraction(fields, odd_lines(random, 60))
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
+def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
+    random = Random(row.name)
+    values = [
+        wrap(mutate(random, random.choice(row.samples).text)).encode()
+        for wrap in (str, *WRAPPERS.values())
+        for mutate in MUTATIONS.values()
+    ]
+    names = [name for sample in row.samples for name in sample.fields]
+    check_extraction(["level", "service", "host", *names], Lines(values, None))
+
+
+@pytest.mark.parametrize(
+    ("field", "text", "cell"),
+    [
+        ("n", '{"n":1.50}', "1.50"),
+        ("n", '{"m":1}', None),
+        ("n", '{"n":null}', Readings("null", ("null",), False)),
+        ("n", '{"n":1,"n":2}', IRREGULAR),
+        ("n", '{"n":1,"n":2,"a":"\\u003a"}', IRREGULAR),
+        ("n", '{"n":"a","\\u006e":"b"}', IRREGULAR),
+        ("n", '{"n":[1,2]}', IRREGULAR),
+        ("n", '{"message":"tried n=3, failed"}', Readings("3", ("3", "3,"), True)),
+        ("level", '{"level":50}', Readings("ERROR", ("50",), True)),
+        ("level", "<11>Jan 31 12:00:00 web cart: late", Readings("ERROR", (), False)),
+        ("service", "paid", "ship"),
+        ("service", '{"service":"shop"}', Readings("shop", ("ship", "shop"), True)),
+        ("message", '{"message":"paid"}', IRREGULAR),
+    ],
+)
+def test_a_cell_is_irregular_only_if_it_cannot_hold_the_results(field, text, cell):
+    assert cells_of(field, text, headers=[("service", b"ship")]) == [cell]
+
+
+@pytest.mark.parametrize(
+    "key", ["level", r"le\u0076el", "lvl", "message", "extra", "PRIORITY", "@t", "MESSAGE", "other"]
+)
+def test_a_repeated_key_has_the_cells_that_the_parser_finds(key):
+    firsts = ('"ERROR"', '"3"', '"level=warn"', '{"level":"warn"}')
+    for first, rest in product(firsts, ("", ',"level":"INFO"', ',"level":-0')):
+        texts = [f'{{{member}"{key}":""{rest}}}' for member in ("", f'"{key}" :{first},', "")]
+        check_extraction(["level"], Lines([text.encode() for text in texts], None))
+
+
+def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
+    value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
+    for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
+        check_extraction(["level"], Lines([value[:at] + byte + value[at + 1 :]], None))
+
+
+@pytest.mark.parametrize("rare", ['{"extra":{"n":2}}', '{"\\"":1,"n":2}', '{"":1,"n":2}', "n=2"])
+@pytest.mark.parametrize("row", [0, 1, 299])
+def test_a_rare_kind_of_line_has_its_cells_among_uniform_lines(rare, row):
+    texts = [rare if index == row else '{"n":1}' for index in range(300)]
+    assert cells_of("n", *texts) == ["2" if text == rare else "1" for text in texts]
+
+
+@pytest.mark.parametrize("constant", ["null", "true", "false"])
+def test_a_text_that_spells_a_constant_does_not_stand_for_other_texts(constant):
+    texts = [f'{{"n":{constant},"extra":{{"n":"{text}"}}}}' for text in (constant, "tea")]
+    assert cells_of("n", *texts) == [constant, IRREGULAR]
+
+
+@pytest.mark.parametrize("depth", [9, 600])
+def test_a_very_deep_field_is_left_to_the_scan(depth):
+    assert cells_of(".".join("a" * depth), '{"a":' * depth + "1" + "}" * depth) == [IRREGULAR]
+
+
+def test_a_huge_text_is_left_to_the_scan():
+    assert cells_of("n", "n=1", "n=1 " * 100_000) == ["1", IRREGULAR]
+
+
+def test_deep_lines_have_cells_unless_a_scan_must_report_them():
+    texts = ['{"n":1,"a":' + "[" * depth + "]" * depth + "}" for depth in (1, 5000, DEPTH_MAX + 9)]
+    assert cells_of("n", *texts, "{ text") == ["1", "1", IRREGULAR, None]
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        '{"level":"INFO","message":"sent: a=b","bytes":%d}',
+        '{"level":30,"message":"sent","attributes":{"bytes":%d}}',
+        "level=info msg=sent bytes=%d",
+        '10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET / HTTP/1.1" 200 %d',
+        json.dumps({"log": '{"bytes":%d}\n', "stream": "stdout"}),
+    ],
+)
+def test_a_field_is_looked_up_once_for_similar_lines(template, monkeypatch):
+    lookups = []
+    monkeypatch.setattr(extraction, "cell_of", lambda *both: lookups.append(both) or cell_of(*both))
+    assert cells_of("bytes", *(template % size for size in range(99))) == [*map(str, range(99))]
+    assert len(lookups) == 1
+
+
+def test_the_nanoseconds_of_a_column_equal_those_of_each_line():
+    values = [None, b"", *(text.replace(".123", ".123456").encode() for text in SAMPLE_TEXTS)] * 3
+    times_ms = Random(1).choices((1769860800123, 1769860800124, -877, 2**63 - 1), k=len(values))
+    expected = list(map(nanos_of, values, times_ms))
+    assert 456_000 in expected
+    assert extracted_nanos(values, times_ms) == expected
+
+
+def test_a_time_with_one_changed_byte_has_the_nanoseconds_that_the_parser_finds():
+    """The parser takes the second time if the first is invalid."""
+    line = '{"time":"%s","timestamp":"2026-01-31T12:00:00.123456Z"}'
+    finer = "2026-01-31T13:00:00.123000789+01:00"
+    for time in (finer, "2026-01-31T12:00:00.123Z", "1970-01-01T01:00:00.001+01:00"):
+        for at, new in product(range(len(time)), ("", "34", "\\u0032", "\\n", *"0279é")):
+            values = [(line % text).encode() for text in (time, time[:at] + new + time[at + 1 :])]
+            times_ms = [1769860800123] * 2
+            assert extracted_nanos(values, times_ms) == list(map(nanos_of, values, times_ms))
+
+
+@pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
+def test_a_message_supplies_each_field_of_its_format(row):
+    random = Random(row.name)
+    for sample, mutate in product(row.samples, MUTATIONS.values()):
+        value = json.dumps({"message": mutate(random, sample.text)}).encode()
+        for name in sample.fields:
+            check_extraction([name], Lines([value], None))

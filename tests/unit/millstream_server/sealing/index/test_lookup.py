@@ -1,0 +1,171 @@
+"""The index rules out no row group that has a hit, and nearly all others."""
+
+import json
+from base64 import b64encode
+from itertools import product
+from random import Random
+
+import pytest
+
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.sealing.index import windows
+from millstream_server.sealing.index.bitmaps import build_bitmap
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.scan.index_lookup import lookup_for
+from tests.fakes.disguised_lines import MUTATIONS, queries_about
+from tests.fakes.search_index import IDENTITY, Ranges, all_groups, encoded, opened
+from tests.log_formats import WRAPPERS
+
+pytestmark = pytest.mark.slow
+
+UNRELATED = [b'{"level":"INFO","message":"paid"}']
+WRAPPINGS = (
+    *WRAPPERS.values(),
+    lambda text: f"at=1 msg={json.dumps(text)}",
+    lambda text: f"done {json.dumps({'note': text}, ensure_ascii=False)}",
+    lambda text: json.dumps({"message": text}).replace("/", "\\/"),
+)
+PARTS = (
+    *("deadlock", "STOCK", "ney", "m", "u0041", "33", "/var/", "Ошибка", "数据库", "ß", "İ", "🔥"),
+    *('"', "\\", "\\\\", "\\u00", "\\u0061", "\\ud83d", "\\udd25", "\\/", "\\n", "\n", "?", " a="),
+    *("\x1b", "\x1b[3", "\x1b[0m", "\\u001b[1m", "#033[K", "#0", "[", "\udcd0", "\udcb6"),
+)
+
+
+def candidates(query, index):
+    return lookup_for(parse_query(query).required()).candidates(index, all_groups(index))
+
+
+def raw(text):
+    return text.encode("utf-8", "surrogateescape")
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
+def test_a_row_group_with_a_matching_line_is_a_candidate(row):
+    random, values, hits = Random(row.name), [], 0
+    for wrap, mutate in random.sample(list(product((str, *WRAPPINGS), MUTATIONS.values())), 20):
+        text = random.choice(row.samples).text
+        text = wrap(mutate(random, text)) if random.random() < 0.6 else mutate(random, wrap(text))
+        values.append(text.encode())
+    index = opened(encoded([value] for value in values))
+    for group, value in enumerate(values):
+        line = Line("t", None, value, ())
+        for text in queries_about(random, line):
+            if parse_query(text).matches(line):
+                hits += 1
+                assert group in candidates(text, index), (text, value)
+    assert hits > 80
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_every_raw_or_parsed_text_of_nested_and_broken_lines_is_found(seed):
+    random, groups = Random(seed), []
+
+    def noise(count):
+        return "".join(random.choices(PARTS, k=count))
+
+    for _ in range(400):
+        value = raw(random.choice(("%s", '{"a":"%s"}', 'a="%s"')) % noise(8))
+        for wrap in random.choices(WRAPPINGS, k=random.randrange(4)):
+            mutate = MUTATIONS[random.choice(("none", "colours", "escapes"))]
+            value = raw(mutate(random, wrap(value.decode("utf-8", "replace"))))
+        groups.append([raw(noise(2)), value, raw(noise(2))])
+    index = opened(encoded(groups))
+    for group, (_, value, _) in enumerate(groups):
+        line = Line("t", None, value, ())
+        texts = {value.decode("utf-8", "replace"), *line.texts(), *line.messages()}
+        lookup = TextLookup([text] for text in texts)
+        assert lookup.candidates(index, [group]) == [group], groups[group]
+    assert len(candidates("somethingelse", index)) < len(groups) / 5
+
+
+@pytest.mark.parametrize(
+    ("query", "value"),
+    [
+        ("DEADLOCK", "NoDeadlocks"),
+        ("ошибка", "ОШИБКА"),
+        ("ошибка", json.dumps({"a": "ОШИБКА"})),
+        ("数据", json.dumps({"a": "连接数据库"})),
+        ("🔥🔥", json.dumps({"a": "🔥🔥"})),
+        ("strasse", "Straße"),
+        ("straße", "STRASSE"),
+        ('"/a/b/cd"', r'{"path":"\/a\/b\/cd"}'),
+        (r'"C:\\Windows\\temp"', json.dumps({"path": r"C:\Windows\temp"})),
+        ('"disk is full"', WRAPPERS["docker"]("disk \x1b[1mis\x1b[0m full")),
+        ("deadlock", WRAPPERS["docker"](WRAPPERS["journald-bytes"]("dead\x1b[0mlock"))),
+        ("deadlock", WRAPPERS["journald"]("\x1b[1mdeadlock")),
+        ("amount=1234567", '{"amount":1.234567e6}'),
+        ("request_id=*", '{"request_id":1}'),
+        ("timeout OR deadlock", "deadlock"),
+        ("paid deadlock", "paid deadlock"),
+        ('message~"^deadlock.+"', "deadlock found"),
+    ],
+)
+def test_only_the_row_group_with_the_text_is_a_candidate(query, value):
+    assert parse_query(query).matches(Line("t", None, value.encode(), ()))
+    index = opened(encoded([UNRELATED, [None, value.encode(), b""], []]))
+    assert candidates(query, index) == [1]
+    assert candidates("somethingelse", index) == []
+
+
+@pytest.mark.parametrize("query", ["7f3a", "NOT deadlock", "deadlock OR full", "level=error"])
+def test_a_query_without_a_long_required_text_rules_out_nothing(query):
+    assert candidates(query, opened(encoded([UNRELATED] * 2))) == [0, 1]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        b'{"PRIORITY":"6","MESSAGE":["100","101"]}',
+        b'{"PRIORITY":"6","MESS\\u0041GE":[100,101]}',
+        b"a\x1b\x1b[0m[0mb",
+        b"\\" + b"u005c" * 10_000,
+    ],
+    ids=["strings as bytes", "escaped key", "nested colours", "endless escapes"],
+)
+def test_a_row_group_whose_text_is_uncertain_is_always_a_candidate(value):
+    index = opened(encoded([UNRELATED, [value]]))
+    assert candidates("anything", index) == [1]
+    assert index.has_disguises(1)
+
+
+def test_only_row_groups_with_disguises_are_flagged():
+    plain = ["paid", r'{"a":"b\n\"c\""}', r"C:\users", "Ошибка", '{"MESSAGE":"paid"}']
+    disguised = [r"\u0041", r"\\u0041", "\x1b[0m", "#033[0m", "Maß", '{"MESSAGE":[65]}']
+    flagged = [text for text in plain + disguised if build_bitmap([text.encode()]).has_disguises]
+    assert flagged == disguised
+
+
+def test_no_window_is_lost_between_the_pieces_of_a_large_text(monkeypatch):
+    texts = [Random(1).randbytes(200).hex().encode()]
+    whole = build_bitmap(texts)
+    monkeypatch.setattr(windows, "_PIECE_BYTES", 7)
+    assert build_bitmap(texts) == whole
+
+
+def test_short_ids_have_few_false_candidates_in_row_groups_of_any_size():
+    random = Random(1)
+    sizes = [500, 2000, 10_000] * 3
+    groups = [[random.randbytes(8).hex().encode() for _ in range(size)] for size in sizes]
+    data = encoded(ids + UNRELATED * len(ids) for ids in groups)
+    index = opened(data)
+    found = [candidates(random.randbytes(4).hex(), index) for _ in range(500)]
+    assert sum(map(len, found)) < 0.02 * len(found) * len(groups)
+    assert len(data) < 4.5 * sum(sizes)
+    file = Ranges(data)
+    assert candidates(groups[4][9].decode(), SearchIndex(file, IDENTITY)) == [4]
+    assert file.read_bytes < len(data) / 10
+
+
+def test_the_bitmap_of_random_text_is_bounded():
+    text = b64encode(Random(1).randbytes(3 << 16))
+    assert len(build_bitmap([text]).bits) <= len(text) / 8
+
+
+def test_candidates_keep_the_order_of_the_given_row_groups():
+    index = opened(encoded([[b"deadlock"], UNRELATED] * 3))
+    assert TextLookup([["deadlock"]]).candidates(index, [4, 3, 2]) == [4, 2]

@@ -1,0 +1,175 @@
+"""Log queries through the broker's search, on each tier."""
+
+import json
+from contextlib import aclosing
+from random import Random
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from millstream_protocol.errors import ServiceError
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.streams import PushedStream
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.search import service
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.logql.calls import lines as line_queries
+from millstream_server.search.logql.calls.context import QueryContext
+from millstream_server.search.logql.calls.lines import follow_lines, query_lines
+from millstream_server.search.logql.pipeline.pipeline import Pipeline
+from millstream_server.search.logql.syntax.parser import parse_log_query
+from millstream_server.search.scan import scan
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.fakes.search_reference import random_records
+from tests.fakes.stored_batches import stored_batch
+from tests.suites import cases
+
+pytestmark = pytest.mark.slow
+
+NOW_NS = NOW_MS * 10**6
+ALL = '{topic="logs"}'
+STREAM = PushedStream({"app": "shop"})
+
+
+def batches(records):
+    return [stored_batch(records[at : at + 100]) for at in range(0, len(records), 100)]
+
+
+def pushed(*nanos):
+    return [(at, NOW_MS, None, b"line", STREAM.headers(each)) for at, each in enumerate(nanos)]
+
+
+@pytest.fixture(params=[UnsealedLog, SealedLog, ArchivedLog])
+def log_of(request, tmp_path):
+    if request.param is UnsealedLog:
+        return lambda records: UnsealedLog(batches(records))
+    return lambda records: request.param(tmp_path, batches(records), group_bytes=20_000)
+
+
+@pytest.fixture
+def context_of(monkeypatch):
+    def serving(log, names=("logs",), tenants=()):
+        monkeypatch.setattr(service, "Leaders", lambda *_: log)
+        topics = {
+            name.encode(): SimpleNamespace(
+                name=name, topic_id=name.encode(), partitions=[0], internal=name[0] == "_"
+            )
+            for name in names
+        }
+        context = SimpleNamespace(
+            clock=SimpleNamespace(monotonic_ms=lambda: 0, wall_ms=lambda: NOW_MS),
+            routing=SimpleNamespace(image=SimpleNamespace(topics=topics), refresh=AsyncMock()),
+            local=None,
+            log_topics=LogTopics(),
+            memory_bytes=log.memory_bytes,
+        )
+        return QueryContext(service.Searches(context), Caller("kim", ""), tenants)
+
+    return serving
+
+
+async def ask(context, text=ALL, start=0, end=2 * NOW_NS, limit=1000, *, backward=False):
+    query = parse_log_query(text)
+    return await query_lines(context, query, start, end, limit=limit, backward=backward)
+
+
+@pytest.mark.parametrize("backward", cases([True, False], default=[True]))
+async def test_paging_by_time_through_one_millisecond_returns_each_line_once(
+    log_of, context_of, backward
+):
+    context = context_of(log_of([(at, NOW_MS, None, b"%d" % at, []) for at in range(10_000)]))
+    start, end, seen = 0, 2 * NOW_NS, []
+    while (page := await ask(context, ALL, start, end, 2400, backward=backward)).entries:
+        assert not page.warnings
+        seen += [int(entry.line) for entry in page.entries]
+        last = page.entries[-1].time_ns
+        start, end = (start, last) if backward else (last + 1, end)
+    assert seen == sorted(range(10_000), reverse=backward)
+
+
+async def test_a_crowded_millisecond_is_not_sent_to_the_broker_in_full(context_of, tmp_path):
+    log = SealedLog(tmp_path, batches(pushed(*range(2000))), group_bytes=20_000)
+    found = await ask(context_of(log), limit=5, backward=True)
+    assert [entry.time_ns - NOW_NS for entry in found.entries] == [1999, 1998, 1997, 1996, 1995]
+    assert sum(len(response.hits) for _, response in log.scans) < 100
+
+
+async def test_a_range_includes_the_nanosecond_of_its_start_but_not_of_its_end(log_of, context_of):
+    found = await ask(context_of(log_of(pushed(7, 6, 4, 5, 0))), ALL, NOW_NS + 5, NOW_NS + 7)
+    assert [entry.time_ns - NOW_NS for entry in found.entries] == [5, 6]
+
+
+async def test_a_native_search_sorts_by_pushed_nanoseconds_behind_many_ties(log_of):
+    found = await log_of(pushed(5, *[0] * 999)).search(newest_first=True, limit=10)
+    assert [hit.record.offset for hit in found.hits[:2]] == [0, 999]
+
+
+@pytest.mark.sampled
+async def test_needles_and_columns_lose_no_line_that_the_pipeline_accepts(log_of, context_of):
+    random = Random(1)
+    records = random_records(random, range(300))
+    lines = [Line("logs", *record[2:]) for record in records]
+    context = context_of(log_of(records))
+    for line in random.sample(lines, 40):
+        parser = random.choice(["", "| json", "| logfmt"])
+        found = Pipeline(parse_log_query(ALL + parser)).process(line)
+        name, value = random.choice(sorted(found.labels().items()))
+        piece = found.text[random.randrange(len(found.text) + 1) :][: random.randint(3, 20)]
+        for stage, literal in (("|= ", piece), (f"{parser} | {name}=", value)):
+            text = ALL + stage + json.dumps(literal, ensure_ascii=False)
+            expected = sum(map(Pipeline(parse_log_query(text)).matches, lines))
+            assert len((await ask(context, text)).entries) == expected > 0, text
+
+
+@pytest.mark.parametrize(("limit", "warnings"), [(1, 0), (2, 1), (3, 0)])
+async def test_a_limit_between_lines_of_one_time_gives_a_warning(context_of, limit, warnings):
+    found = await ask(context_of(UnsealedLog(batches(pushed(1, 2, 2)))), limit=limit)
+    assert (len(found.entries), len(found.warnings)) == (limit, warnings)
+
+
+@pytest.mark.parametrize(
+    ("text", "tenants", "expected"),
+    [
+        ('{app="shop"}', (), ["logs", "logs.a"]),
+        ('{app="shop", topic!="logs"}', (), ["logs.a"]),
+        ('{topic=~".+"}', (), ["logs", "logs.a", "orders"]),
+        ('{topic="__internal"}', (), []),
+        ('{topic="*"}', (), []),
+        ('{app="shop"}', ("a", "b"), ["logs.a"]),
+        ('{topic="logs"}', ("a",), []),
+    ],
+)
+async def test_matchers_and_tenants_select_topics(context_of, text, tenants, expected):
+    names = "logs", "logs.a", "orders", "__internal"
+    found = await ask(context_of(UnsealedLog(batches(pushed(0))), names, tenants), text)
+    assert [entry.stream["topic"] for entry in found.entries] == expected
+
+
+async def test_a_leader_without_logql_fails_its_partition(context_of, monkeypatch):
+    monkeypatch.setattr(scan, "compiled", parse_query)
+    entries, [warning] = await ask(context_of(UnsealedLog(batches(pushed(0)))))
+    assert not entries
+    assert "logs:0" in warning
+    assert "upgrade" in warning
+
+
+async def test_a_result_that_is_too_large_is_rejected(context_of, monkeypatch):
+    monkeypatch.setattr(line_queries, "_RESULT_MIB_MAX", 1)
+    log = UnsealedLog(batches([(at, NOW_MS, None, b"x" * 100_000, []) for at in range(12)]))
+    with pytest.raises(ServiceError, match="set a limit"):
+        await ask(context_of(log))
+
+
+async def test_following_begins_with_the_newest_lines_and_includes_late_ones(context_of):
+    log = UnsealedLog(batches(pushed(3, 4, 5, 1)))
+    log.end = 3
+    results = follow_lines(context_of(log), parse_log_query(ALL), NOW_NS + 2, limit=2)
+    async with aclosing(results):
+        first = await anext(results)
+        log.end = 4
+        while not (later := await anext(results)).entries:
+            pass
+    assert [entry.time_ns - NOW_NS for entry in first.entries + later.entries] == [4, 5, 1]

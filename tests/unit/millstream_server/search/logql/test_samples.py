@@ -1,0 +1,222 @@
+"""Range aggregations give the same series from lines, from columns and from summaries."""
+
+import json
+import math
+import statistics
+from collections import Counter
+from random import Random
+
+import pytest
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.streams import PushedStream, derived_nanos
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.search.logql.calls.searching import plan_of
+from millstream_server.search.logql.errors import LogQLError
+from millstream_server.search.logql.samples.totals import SampleTotals
+from millstream_server.search.logql.syntax.parser import parse
+from millstream_server.search.logql.syntax.tree import RangeAggregation
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.fakes.stored_batches import stored_batch
+from tests.suites import cases
+
+pytestmark = pytest.mark.slow
+
+MS, SECOND, MINUTE = 10**6, 10**9, 60 * 10**9
+START = 1_800_000_000 * SECOND
+ALL = '{topic="logs"}'
+HISTOGRAM = f"sum by (level, detected_level) (count_over_time({ALL} | drop __error__[1m]))"
+
+
+def batches_of(lines):
+    """Each line is a time, a text, and its labels if it was pushed."""
+    records = [
+        (at, ns // MS, None, text.encode(), PushedStream(labels).headers(ns % MS) if labels else [])
+        for at, (ns, text, labels) in enumerate(lines)
+    ]
+    return [stored_batch(records[at : at + 100]) for at in range(0, len(records), 100)]
+
+
+def log_of(texts):
+    """A line in each second."""
+    lines = [(START + at * SECOND, text, {"app": "a"}) for at, text in enumerate(texts)]
+    return UnsealedLog(batches_of(lines))
+
+
+async def sample(log, text, times_ns=range(START + MINUTE, START + MINUTE + 1)):
+    node, summed = parse(text), None
+    if not isinstance(node, RangeAggregation):
+        node, summed = node.operand, node.grouping
+    totals, matrix = SampleTotals(node, times_ns, summed), {}
+    chunks = [pb.RemainingSpan(end_offset=log.end)]
+    while chunks:
+        chunk = chunks.pop()
+        request = pb.SearchSpanRequest(
+            topic="logs",
+            start_offset=chunk.start_offset,
+            end_offset=chunk.end_offset,
+            query=plan_of(node.query),
+            since_ms=totals.windows.times_ms.start,
+            until_ms=totals.windows.times_ms.stop,
+        )
+        totals.ask(request)
+        response = await log.search_chunk(None, request)
+        assert not response.error
+        list(totals.add(response))
+        chunks += response.remaining
+    list(totals.write(matrix))
+    assert all(list(values) == sorted(values) for values in matrix.values())
+    return matrix
+
+
+async def value(log, text):
+    ((found,),) = (values.values() for values in (await sample(log, text)).values())
+    return found
+
+
+def mixed_lines():
+    """Produced lines, pushed lines and then both, many of them at the border of a minute."""
+    random = Random(1)
+    for offset in range(1200):
+        time_ns = START + offset // 100 * MINUTE + random.choice([0, 0, 1, 7000, 59_999]) * MS
+        text = json.dumps({"level": random.choice(["info", "error"]), "service": "shop"})
+        if offset < 400 or (offset >= 800 and offset % 2):
+            yield time_ns + derived_nanos("logs", 0, offset), text, {}
+        else:
+            pod = "p" * 220 + random.choice("aA" if offset > 600 else "a")
+            yield time_ns + random.choice([0, 1, 500_000, 999_999]), text, {"pod": pod}
+
+
+@pytest.fixture(scope="module", params=[UnsealedLog, SealedLog, ArchivedLog])
+def mixed(request, tmp_path_factory):
+    batches = batches_of(mixed_lines())
+    if request.param is UnsealedLog:
+        return UnsealedLog(batches)
+    return request.param(tmp_path_factory.mktemp("sealed"), batches, files=3)
+
+
+@pytest.mark.parametrize(
+    "shift_ns", cases([0, 1, -1, 500_000, derived_nanos("logs", 0, 150)], default=[0])
+)
+async def test_a_window_excludes_its_start_and_includes_its_end(mixed, shift_ns):
+    random, lines = Random(shift_ns), list(mixed_lines())
+    for range_ns, step_ns in [
+        (MINUTE, MINUTE),
+        (5 * MINUTE, 2 * MINUTE),
+        (7 * SECOND, MINUTE),
+        (MINUTE + 1, MINUTE),
+        (MINUTE, 60 * MINUTE),
+    ]:
+        mixed.is_late = random.choice([lambda: False, lambda: random.random() < 0.02])
+        times_ns, expected = range(START + MINUTE + shift_ns, START + 11 * MINUTE, step_ns), {}
+        for time_ns, text, pushed in lines:
+            labels = ("detected_level", json.loads(text)["level"]), *pushed.items()
+            if ends := [end for end in times_ns if end - range_ns < time_ns <= end]:
+                expected.setdefault((*labels, ("topic", "logs")), Counter()).update(ends)
+        query = f"sum by (topic, pod, detected_level) (count_over_time({ALL}[{range_ns}ns]))"
+        assert await sample(mixed, query, times_ns) == expected
+
+
+@pytest.mark.parametrize("labels", [{}, {"app": "a", "level": "info"}])
+async def test_grafanas_histogram_reads_no_sealed_line(tmp_path, monkeypatch, labels):
+    lines = [(START + at * SECOND, '{"level":"info"}', labels) for at in range(600)]
+    log, read, read_groups = SealedLog(tmp_path, batches_of(lines)), set(), SealedFile.read_groups
+
+    def noting(file, groups, names):
+        read.update(names)
+        return read_groups(file, groups, names)
+
+    monkeypatch.setattr(SealedFile, "read_groups", noting)
+    (values,) = (await sample(log, HISTOGRAM, range(START, START + 11 * MINUTE, MINUTE))).values()
+    assert list(values.values()) == ([1, *[60] * 9, 59] if labels else [60] * 10)
+    assert read.isdisjoint({"value", "headers"}) if labels else not read
+
+
+@pytest.mark.parametrize(
+    ("call", "reference"),
+    [
+        ("sum_over_time(", sum),
+        ("rate(", lambda values: sum(values) / 25),
+        ("avg_over_time(", statistics.mean),
+        ("min_over_time(", min),
+        ("max_over_time(", max),
+        ("first_over_time(", lambda values: values[0]),
+        ("last_over_time(", lambda values: values[-1]),
+        ("stdvar_over_time(", statistics.pvariance),
+        ("stddev_over_time(", statistics.pstdev),
+        ("quantile_over_time(0.9,", lambda v: statistics.quantiles(v, n=10, method="inclusive")[8]),
+    ],
+)
+async def test_unwrapped_values_are_reduced_in_overlapping_windows(call, reference):
+    random = Random(2)
+    numbers = [random.uniform(-50, 50) for _ in range(100)]
+    log = log_of(f"n={number}" for number in numbers)
+    log.is_late = lambda: random.random() < 0.2
+    times_ns = range(START + 8 * SECOND, START + 200 * SECOND, 7 * SECOND)
+    matrix = await sample(log, f"{call}{ALL} | logfmt | unwrap n [25s] offset 3s)", times_ns)
+    ((labels, values),) = matrix.items()
+    assert "n" not in dict(labels)
+    expected = [reference(numbers[max(0, end - 24) : end + 1]) for end in range(5, 124, 7)]
+    assert values == pytest.approx(dict(zip(times_ns, expected, strict=False)))
+
+
+@pytest.mark.parametrize(
+    ("texts", "query", "expected"),
+    [
+        (["é", "abc"], "bytes_over_time(%s[100s])", 5),
+        (["é", "abc"], "bytes_rate(%s[100s])", 0.05),
+        (['{"_entry":"abc"}'], "bytes_over_time(%s | unpack [1h])", 3),
+        (["n=1m", "n=500ms", "m=1"], "avg_over_time(%s | logfmt | unwrap duration(n) [1h])", 30.25),
+        (["n=1KiB", "n=1kB"], "sum_over_time(%s | logfmt | unwrap bytes(n) [1h])", 2024),
+        (["n=2", "n=x"], 'avg_over_time(%s | logfmt | unwrap n | __error__="" [1h])', 2),
+        (["n=NaN", "n=3 m=1"], "min_over_time(%s | logfmt | unwrap n [1h]) by ()", 3),
+        (["n=Inf", "n=-Inf", "n=4"], "quantile_over_time(0.5, %s | logfmt | unwrap n [1h])", 4),
+        (["n=Inf", "n=4"], "quantile_over_time(1, %s | logfmt | unwrap n [1h])", math.inf),
+        (["n=1", "n=4"], "sum by (n) (sum_over_time(%s | logfmt | unwrap n [1h]))", 5),
+        (["{}", "text"], "sum by (app) (count_over_time(%s | json | drop __error__ [1h]))", 2),
+    ],
+)
+async def test_the_value_of_a_line(texts, query, expected):
+    assert await value(log_of(texts), query % ALL) == expected
+
+
+async def test_a_quantile_of_many_distinct_values_is_within_one_percent():
+    log = UnsealedLog(batches_of((START, f"n={number}", {}) for number in range(2001)))
+    found = await value(log, f"quantile_over_time(0.9, {ALL} | logfmt | unwrap n [1h])")
+    assert found == pytest.approx(1800, rel=0.01)
+
+
+async def test_a_sum_of_maxima_keeps_its_series_apart():
+    query = f"sum by (app) (max_over_time({ALL} | logfmt | unwrap n [1h]))"
+    assert len(await sample(log_of(["n=1 m=1", "n=2 m=2"]), query)) == 2
+
+
+async def test_absence_has_the_labels_of_the_equality_matchers():
+    query = 'absent_over_time({app="a", pod!="b"}[1m])'
+    matrix = await sample(log_of(["x"]), query, range(START - MINUTE, START + 2 * MINUTE, MINUTE))
+    assert matrix == {(("app", "a"),): {START - MINUTE: 1, START + MINUTE: 1}}
+
+
+@pytest.mark.parametrize(
+    ("query", "kind"),
+    [
+        ("sum by (topic) (count_over_time(%s | json [1h]))", "JSONParserErr"),
+        ("sum_over_time(%s | logfmt | unwrap n [1h])", "SampleExtractionErr"),
+    ],
+)
+async def test_a_line_with_an_error_fails_the_query(query, kind):
+    with pytest.raises(LogQLError, match=f'{kind} in the line at offset 1 .* __error__=""'):
+        await sample(log_of(["{}", "n=x"]), query % ALL)
+
+
+async def test_too_many_points_fail_the_query():
+    log, times_ns = log_of(f"n={n}" for n in range(60)), range(START, START + 180 * MINUTE, SECOND)
+    with pytest.raises(LogQLError, match="more than 500,000 points"):
+        await sample(log, f"rate({ALL} | logfmt [1d])", times_ns)
+
+
+async def test_series_that_need_too_much_memory_fail_the_query():
+    wide = dict.fromkeys(map("key{}".format, range(200)), "x")
+    log = UnsealedLog(batches_of((START, json.dumps(wide | {"n": n}), {}) for n in range(2000)))
+    with pytest.raises(LogQLError, match="more than 64 MiB"):
+        await sample(log, f"rate({ALL} | json [1d])")

@@ -1,0 +1,267 @@
+"""Searches and standing queries on a broker whose older lines are only in the archive."""
+
+import asyncio
+from functools import partial
+from random import Random
+
+import pytest
+
+from millstream.v1 import search_service_pb2_grpc as pb_grpc
+from millstream.v1.search_fields_pb2 import ListFieldsRequest
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_server.broker.replicas.writer_jobs import run_on_writer
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search import leaders
+from millstream_server.search.standing.service import StandingQueries
+from millstream_server.search.standing.windows.model import StandingQuery
+from millstream_server.search.workers import Workers
+from tests.fakes import archiving_brokers
+from tests.fakes.archiving_brokers import NEVER_MS, ArchivingBrokers
+from tests.fakes.broker_node import with_config
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.standing_cluster import outcome
+from tests.unit.millstream_server.search.test_sealed_results import (
+    random_record,
+    random_request,
+)
+from tests.unit.millstream_server.search.test_sealed_service import Worker
+from tests.unit.millstream_server.search.test_service import (
+    call,
+    lines,
+    next_hits,
+    publish,
+    search,
+)
+from tests.waiting import LIMIT_S, until
+
+pytestmark = pytest.mark.slow
+
+ALL = list(range(40))
+
+
+class Tiers(ArchivingBrokers):
+    async def add_segment(self, records):
+        await publish(self.leader, records, per_batch=len(records))
+        await until(lambda: self.head().get("end_offset") == self.log.end_offset)
+
+    async def fill(self, segments=4):
+        """Archive segments of ten lines. The timestamp of a line is NOW_MS plus its offset."""
+        for at in range(0, 10 * segments, 10):
+            await self.add_segment(lines(*[b"request failed"] * 10, time_ms=NOW_MS + at))
+
+    async def evict_before(self, offset):
+        evict = partial(self.log.retention.evict_before, offset)
+        await run_on_writer(self.leader.app.writer, self.log, evict)
+        assert self.log.local_start_offset == offset
+
+    async def restart(self, **archive):
+        await self.leader.stop()
+        await self.start(**{"read_stall_ms": NEVER_MS, **archive})
+        await self.elect(1)
+
+    async def offsets(self, **fields):
+        """Return the offsets of the hits, and the failures."""
+        hits, self.last = await search(self.leader, **fields)
+        return [hit.record.offset for hit in hits], list(self.last.progress.failures)
+
+    def object_key(self, segment, kind):
+        return self.folder.key(self.segments()[segment][kind]["name"])
+
+    def downloaded(self):
+        """Return the numbers of the segments whose Parquet file was read."""
+        numbers, requests = range(len(self.segments())), self.store.requests
+        return [at for at in numbers if ("get", self.object_key(at, "parquet")) in requests]
+
+
+@pytest.fixture
+def worker(monkeypatch):
+    monkeypatch.setattr(Workers, "run", (fake := Worker()).run)
+    return fake
+
+
+@pytest.fixture
+async def tiers(tmp_path, monkeypatch, worker):
+    """Segments do not merge, and a search that retries a call times out."""
+    monkeypatch.setattr(archiving_brokers, "with_config", partial(with_config, seal_file_bytes=100))
+    monkeypatch.setattr(leaders, "_RETRY_S", 2 * LIMIT_S)
+    tiers = Tiers(tmp_path)
+    await tiers.start(read_stall_ms=NEVER_MS)
+    yield tiers
+    await tiers.stop()
+
+
+@pytest.fixture
+async def evicted(tiers):
+    """Only the offsets from 30 to 39 are local."""
+    await tiers.fill()
+    await tiers.evict_before(30)
+    return tiers
+
+
+async def results_of(node, requests):
+    results, stub = [], pb_grpc.SearchServiceStub(node.channel)
+    for request in requests:
+        cursor = b""
+        for _ in range(3 if request.get("limit") else 1):
+            responses = [response async for response in call(node, cursor=cursor, **request)]
+            results.append([item for each in responses for item in (*each.hits, *each.counts)])
+            cursor = responses[-1].cursor
+            assert not responses[-1].progress.failures
+    fields = stub.ListFields(ListFieldsRequest(topics=["logs"], fields=["level", "status", "ms"]))
+    patterns = stub.ListPatterns(ListPatternsRequest(topics=["logs"]))
+    results.append([response.list async for response in fields][-1])
+    results.append([pattern async for response in patterns for pattern in response.patterns])
+    return results
+
+
+@pytest.mark.full
+async def test_hits_pages_statistics_fields_and_patterns_do_not_depend_on_the_tier(tiers):
+    random = Random(1)
+    records = [random_record(random, offset, 0.1) for offset in range(300)]
+    for at in range(0, 300, 50):
+        await tiers.add_segment(records[at : at + 50])
+    assert tiers.head()["pages"]
+    requests = [random_request(random, records) for _ in range(15)] + [
+        {"count": {"fields": ["level"], "statistics": ["p95(ms)", "sum(ms)"]}},
+        {"offsets": {"start_offset": 195, "end_offset": 205}},
+    ]
+    expected = await results_of(tiers.leader, requests)
+    assert all(expected[-4:])
+    assert tiers.downloaded() == []
+    await tiers.evict_before(200)
+    assert await results_of(tiers.leader, requests) == expected
+    await tiers.evict_before(300)
+    await tiers.restart(cache_bytes=20_000)
+    assert await results_of(tiers.leader, requests) == expected
+
+
+async def test_a_time_range_or_a_limit_downloads_only_the_segments_that_it_needs(evicted):
+    assert await evicted.offsets(newest_first=True, limit=10) == (ALL[:29:-1], [])
+    assert evicted.downloaded() == []
+    asked = {"since": str(NOW_MS + 10), "until": str(NOW_MS + 20)}
+    assert await evicted.offsets(**asked) == (ALL[10:20], [])
+    assert evicted.downloaded() == [1]
+
+
+async def test_more_archived_segments_than_local_ones_are_read_at_once(tiers):
+    for _ in range(8):
+        await tiers.add_segment(lines(*[b"request failed"] * 10))
+    await tiers.evict_before(80)
+    holds = [tiers.store.hold("get", tiers.object_key(at, "parquet")) for at in range(8)]
+    searching = asyncio.create_task(tiers.offsets())
+    await until(lambda: all(hold.reached.is_set() for hold in holds))
+    for hold in holds:
+        hold.release()
+    assert len((await searching)[0]) == 80
+
+
+async def test_recent_lines_need_no_archive_even_after_a_restart(evicted):
+    evicted.bucket.objects = {
+        key: data for key, data in evicted.bucket.objects.items() if "markers" in key
+    }
+    await evicted.restart()
+    evicted.store.faults.hang = 1
+    assert await evicted.offsets(since=str(NOW_MS + 30)) == (ALL[30:], [])
+    assert await evicted.offsets(newest_first=True, limit=10) == (ALL[:29:-1], [])
+
+
+@pytest.mark.parametrize("fault", ["down", "hang"])
+async def test_an_outage_leaves_the_local_lines_and_is_reported(evicted, fault):
+    await evicted.restart(read_stall_ms=20)
+    setattr(evicted.store.faults, fault, True)
+    offsets, [failure] = await evicted.offsets()
+    assert (offsets, failure.permanent) == (ALL[30:], True)
+    assert "older lines are left out, because the archive is unavailable" in failure.message
+    responses = [response async for response in call(evicted.leader, count={})]
+    assert [group.count for response in responses for group in response.counts] == [10]
+    assert len(responses[-1].progress.failures) == 1
+    following = call(evicted.leader, follow=True)
+    assert (await next_hits(following, 10))[1].progress.failures
+    await publish(evicted.leader, lines(b"new"))
+    assert (await next_hits(following, 1))[0] == [b"new"]
+    following.cancel()
+
+
+async def test_a_search_does_not_try_every_segment_of_an_unavailable_archive(tiers):
+    await tiers.fill(6)
+    await tiers.evict_before(60)
+    await tiers.offsets(query="level=error")  # This caches the manifest.
+    tiers.leader.app.replicas.reader.archived.access.cache.forget("")
+    tiers.store.requests.clear()
+    for at in range(6):
+        tiers.store.fail_next("get", tiers.object_key(at, "parquet"))
+    offsets, failures = await tiers.offsets()
+    assert (offsets, len(failures)) == ([], 1)
+    assert 0 < len(tiers.downloaded()) < 6
+
+
+async def test_a_cursor_continues_into_the_archive_after_an_outage(evicted):
+    evicted.store.faults.down = True
+    offsets, [failure] = await evicted.offsets(newest_first=True)
+    assert (offsets, failure.permanent) == (ALL[:29:-1], False)
+    evicted.store.faults.down = False
+    assert await evicted.offsets(newest_first=True, cursor=evicted.last.cursor) == (ALL[29::-1], [])
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("is_missing", [False, True])
+@pytest.mark.parametrize("kind", ["parquet", "index"])
+async def test_a_lost_object_is_reported_and_hides_only_its_own_rows(evicted, kind, is_missing):
+    key = evicted.object_key(1, kind)
+    data = evicted.bucket.objects.pop(key)
+    if not is_missing:
+        evicted.bucket.objects[key] = bytes(200) + data[200:]
+    offsets, failures = await evicted.offsets(query="request")
+    if kind == "index":
+        assert (offsets, failures) == (ALL, [])
+    else:
+        assert offsets == ALL[:10] + ALL[20:]
+        assert key in failures[0].message
+    [problem] = evicted.leader.app.replicas.reader.archived.problems.found
+    assert key in problem.message
+    assert evicted.log.failure is None
+
+
+async def test_an_eviction_during_a_scan_causes_neither_a_failure_nor_a_pause(tiers, worker):
+    await tiers.fill()
+    worker.interruptions.append(partial(tiers.evict_before, 40))
+    assert await tiers.offsets() == (ALL, [])
+    assert tiers.downloaded()
+
+
+async def test_a_trim_during_a_download_loses_only_the_deleted_records(evicted):
+    key = evicted.object_key(0, "parquet")
+    hold = evicted.store.hold("get", key)
+    searching = asyncio.create_task(evicted.offsets())
+    await hold.reached.wait()
+    await evicted.trim(5)
+    await until(lambda: key not in evicted.bucket.objects)
+    hold.release()
+    offsets, [failure] = await searching
+    assert offsets == ALL[5:]
+    assert "offsets 0 to 4 were deleted" in failure.message
+    assert not evicted.leader.app.replicas.reader.archived.problems.found
+
+
+async def test_an_outage_delays_only_the_alert_windows_that_reach_into_the_archive(evicted):
+    now_ms = NOW_MS // 60_000 * 60_000 + 600_000
+    await publish(evicted.leader, lines(b"request failed", time_ms=now_ms - 1))
+    evicted.store.faults.down = True
+    with evicted.leader.app._servicer._searches.admitted() as context:
+        queries = StandingQueries(context)
+    query = partial(StandingQuery, topics=("logs",), query="request", step_ms=1000)
+    short = queries.put("short", query(window_ms=60_000), Caller("", ""))
+    long = queries.put("long", query(window_ms=900_000), Caller("", ""))
+    try:
+        queries.advance(now_ms, now_ms)
+        await until(lambda: outcome(long.window(now_ms)) == (11, "unavailable"))
+        assert outcome(short.window(now_ms)) == (1,)
+        evicted.store.faults.down = False
+        await queries.settled("long", LIMIT_S)
+        assert outcome(long.window(now_ms)) == (41,)
+        await until(lambda: evicted.head()["end_offset"] == 41)
+        await evicted.evict_before(41)
+        samples = short.newest_lines(short.window(now_ms), ())
+        assert [hit.record.offset for hit in await queries.read_lines(samples, LIMIT_S)] == [40]
+    finally:
+        await queries.close()
