@@ -71,7 +71,10 @@ class PartitionArchiver:
             ("trimming", trimming.is_due, trimming.run),
             ("deleting unused objects", collecting.is_due, collecting.run),
         )
-        self._steps = tuple(_Step(*step, Backoff(self._context.interval_ms)) for step in steps)
+        self._steps = tuple(
+            _Step(name, is_due, run, Backoff(self._context.interval_ms))
+            for name, is_due, run in steps
+        )
 
     def _is_publishing_due(self, _now_ms: int) -> bool:
         """A copy of the cluster may have removed the published head, or published its own."""
