@@ -60,12 +60,20 @@ async def _ensure_witness(store: ObjectStore, key: str, *, had_objects: bool) ->
     content = b""
     with suppress(MissingObjectError):
         content = await store.get(key)
-    if not content.startswith(_VERSION_PREFIX):
-        content = _VERSION_PREFIX
-        if had_objects:
+    if content.startswith(_VERSION_PREFIX):
+        return content
+    version = ""
+    if had_objects:
+        if content != _FIRST_CONTENT:
             await store.put(key, _FIRST_CONTENT)
-            content += (await store.version(key)).encode()
+        version = await store.version(key)
+    content = _VERSION_PREFIX + version.encode()
+    try:
         await store.put(key, content)
+    except StoreError as error:
+        # A later call overwrites the witness. Until then, its first version can still be read.
+        if error.cause is not Cause.LOCKED:
+            raise
     return content
 
 

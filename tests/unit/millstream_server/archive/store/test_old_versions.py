@@ -67,6 +67,25 @@ async def test_a_version_that_cannot_be_read_does_not_count_as_deleted():
         await old_versions_remain(store, "witness")
 
 
+@pytest.mark.parametrize("is_versioning", [False, True])
+async def test_a_witness_that_is_locked_against_overwriting_is_completed_later(is_versioning):
+    store = VersionedStore()
+    store.is_versioning = is_versioning
+
+    def lock_on_write(_operation, key):
+        if key in store.bucket.locked_keys:
+            raise StoreError(Cause.LOCKED, "the object is locked")
+        store.bucket.locked_keys.add(key)
+
+    store.bucket.observers.append(lock_on_write)
+    for _ in range(2):
+        assert await old_versions_remain(store, "witness") == is_versioning
+    store.bucket.locked_keys.clear()
+    assert await old_versions_remain(store, "witness") == is_versioning
+    store.versions.clear()
+    assert not await old_versions_remain(store, "witness")
+
+
 async def test_a_store_without_versions_gets_no_witness():
     bucket = MemoryBucket()
     assert not await old_versions_remain(MemoryStore(bucket), "witness")
