@@ -6,7 +6,7 @@ copied, so it may be the only copy of its records. An interrupted run leaves no 
 """
 
 from millstream_server.archive.binding import marker_key
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import PRESENCE_FOLDER, TOPICS_FOLDER, Stem
 from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import (
@@ -32,7 +32,8 @@ async def is_continuous(store: ObjectStore, root: str) -> bool:
     try:
         await store.size(marker_key(cluster_id, archive_id))
     except MissingObjectError:
-        return False
+        # A lifecycle rule expires the marker first, and a copy of the root alone lacks it.
+        return not {PRESENCE_FOLDER, TOPICS_FOLDER}.isdisjoint(await store.folders(root))
     return True
 
 

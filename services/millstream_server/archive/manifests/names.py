@@ -29,6 +29,9 @@ HEAD = ".head.json"
 BACKUP = ".backup"
 # The folder of a backup's points, relative to the root.
 POINTS_FOLDER = "backups/points"
+# Only brokers write to these folders of a root, so a separate backup has neither.
+PRESENCE_FOLDER = "presence"
+TOPICS_FOLDER = "topics"
 NAME_PATTERN = r"\A([0-9]{12})-([0-9]+)-([0-9a-f]+)(?:\.[0-9a-z-]+)+\Z"
 _NAME = re.compile(NAME_PATTERN)
 # Paths and glob patterns give other characters a meaning.
@@ -71,7 +74,7 @@ class PartitionFolder(Struct, frozen=True):
     @property
     def published_path(self) -> str:
         """The folder in which SQL engines find the committed heads."""
-        return f"{self.root}/topics/{self.topic}/{self.topic_id.hex()}-{self.partition}"
+        return f"{self.root}/{TOPICS_FOLDER}/{self.topic}/{self.topic_id.hex()}-{self.partition}"
 
     def key(self, name: str) -> str:
         """Return the key of an object that a manifest or a pointer names."""

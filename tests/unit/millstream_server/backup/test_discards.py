@@ -77,6 +77,13 @@ async def test_a_round_of_the_continuous_backup_needs_no_ticket(cluster, store):
     assert await orphaned_sequences(store, ROOT) == set()
 
 
+@pytest.mark.parametrize("key", ["presence/1-0a.json", "topics/logs/0a-0/1.head.json"])
+async def test_an_archive_without_its_marker_has_no_orphans(cluster, store, key):
+    await lose(store, "/published/000000000002")
+    await store.put(f"{ROOT}/{key}", b"{}")
+    assert await orphaned_sequences(store, ROOT) == set()
+
+
 async def test_a_rejection_and_a_preview_name_everything_that_force_discards(cluster, store):
     rolled_back = cluster.clone()
     await cluster.append("later").back_up(store)
