@@ -87,6 +87,12 @@ class Point(Document, frozen=True, kw_only=True):
             for backup in topic.partitions:
                 yield topic.folder(root, backup.partition), backup
 
+    def has_applied(self, erasure: int) -> bool:
+        """Return True if no manifest has records of the erasures up to this number."""
+        return all(
+            backup.erasure >= erasure for topic in self.topics for backup in topic.partitions
+        )
+
 
 def backups_by_key(point: Point | None) -> dict[LogKey, PartitionBackup]:
     """Return the manifests of a point, including those of deleted topics."""

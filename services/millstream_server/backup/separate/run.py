@@ -30,8 +30,6 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import explain_orphans, orphaned_sequences
 from millstream_server.backup.points import (
     publish_point,
-    published_names,
-    read_published,
     write_point,
 )
 from millstream_server.backup.rounds.checkpoints import Checkpoints
@@ -49,6 +47,7 @@ from millstream_server.backup.separate.inspection import (
     find_discards,
     readable_points,
 )
+from millstream_server.backup.separate.locked_garbage import collect_beside_locked
 from millstream_server.backup.separate.partitions import for_each
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.backup.separate.tickets import Ticket
@@ -156,9 +155,9 @@ class SeparateBackup:
         if not await self._publish(point):
             return None
         # A restore may still be reading the previous point. But erased records must go at once.
-        if previous and any(old.erasure < cut.erasure for _, old in previous.partitions("")):
+        if previous and not previous.has_applied(cut.erasure):
             previous = None
-        is_clean = await self._collect(point, previous)
+        is_clean = await self._collect(point, previous, cut)
         has_old_versions = False
         if is_clean and cut.erasure:
             key = witness_key(self._root, cut.erasure, cut.last_erasure_id)
@@ -215,8 +214,9 @@ class SeparateBackup:
             return False
         return True
 
-    async def _collect(self, point: Point, kept: Point | None) -> bool:
-        """Delete what neither point needs. Return False if that is left to a later run."""
+    async def _collect(self, point: Point, kept: Point | None, cut: Cut) -> bool:
+        """Delete what neither point needs. Return False if objects that may have erased records are
+        left to a later run."""
         if await self._ticket.release() != point:
             return False
         try:
@@ -229,25 +229,9 @@ class SeparateBackup:
             # another copy of the manifest can still use them.
             return False
         await remove_unfinished(self._store, self._root, point.sequence)
-        if not await delete_unless_locked(self._store, garbage):
-            await self._collect_beside_locked(point)
-            return False
-        return True
-
-    async def _collect_beside_locked(self, newest: Point) -> None:
-        """Delete what no remaining point needs. A bucket that locks each object for a while always
-        has some old points, which stay restorable."""
-        store, root = self._store, self._root
-        try:
-            names = await published_names(store, root)
-            points = [await read_published(store, root, name) for name in names]
-            live = [newest, *(point for point in points if point.sequence < newest.sequence)]
-            garbage = await find_garbage(self._loader, root, live)
-        except StoreError as error:
-            if error.cause not in LOST:
-                raise
-            return
-        await delete_unless_locked(store, garbage)
+        if await delete_unless_locked(self._store, garbage):
+            return True
+        return await collect_beside_locked(self._loader, self._root, point, cut)
 
     async def _copy(
         self, cut: Cut, tasks: Sequence[CopyTask]
