@@ -25,6 +25,11 @@ class Destination(Struct, frozen=True):
         return f"Destination({self.name!r})"
 
 
+def destination_kind_name(kind: "public.AlertDestinationKind.ValueType") -> str:
+    """Return ``slack`` for ALERT_DESTINATION_KIND_SLACK. Raises ValueError for an unknown kind."""
+    return public.AlertDestinationKind.Name(kind).removeprefix("ALERT_DESTINATION_KIND_").lower()
+
+
 class Catalog(Struct, frozen=True):
     """The items by name. Images share the messages, so they must never be modified."""
 

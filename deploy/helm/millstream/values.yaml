@@ -149,7 +149,7 @@ provisioning:
   acls: []
   # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
   alerts:
-    # Each has a name, a kind (webhook, slack or alertmanager) and a urlSecret, which is the name of a Secret with the key `url`.
+    # Each has a name, a kind (such as webhook or slack) and a urlSecret, which is the name of a Secret with the key `url`.
     # A URL that is no secret may be given as url instead.
     destinations: []
     # Such as {name: errors, topics: otlp-logs, query: level>=error, above: 10, within: 5m, to: [oncall]}.

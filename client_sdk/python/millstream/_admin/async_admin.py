@@ -618,6 +618,7 @@ class AsyncAdmin:
         """Create a rule, which searches with the permissions of this client's user.
 
         An administrator may also pass URLs to notify. Each one creates or reuses a destination.
+        ``apply_alerts`` does the same for every kind of destination.
         Raises ResourceAlreadyExistsError, QuerySyntaxError or InvalidRequestError.
         """
         urls = {"webhook": webhook, "slack": slack, "alertmanager": alertmanager}

@@ -1,13 +1,29 @@
 /** The kind and URL of a destination, as a part of a form. */
 
-import { type AlertDestination, AlertDestinationKind } from "@millstream/v1/alert_service_pb";
+import {
+  type AlertDestination,
+  AlertDestinationKind,
+  AlertDestinationKindSchema,
+} from "@millstream/v1/alert_service_pb";
 import { Input, Select, textOf } from "../ui/fields";
 
-export const KIND_TITLES: Partial<Record<AlertDestinationKind, string>> = {
+/** The titles that differ from the name of the enum's value. */
+const TITLES: Record<number, string> = {
   [AlertDestinationKind.WEBHOOK]: "JSON webhook",
   [AlertDestinationKind.SLACK]: "Slack-compatible",
-  [AlertDestinationKind.ALERTMANAGER]: "Alertmanager",
 };
+
+/** The title of each kind, by its number. By default, `SOME_CHAT` has the title "Some Chat". */
+export const KIND_TITLES: Record<number, string> = Object.fromEntries(
+  AlertDestinationKindSchema.values
+    .filter(({ number }) => number !== AlertDestinationKind.UNSPECIFIED)
+    .map(({ number, localName }) => [number, TITLES[number] ?? capitalized(localName)]),
+);
+
+function capitalized(name: string): string {
+  const words = name.split("_").map((word) => word.charAt(0) + word.slice(1).toLowerCase());
+  return words.join(" ");
+}
 
 export function DestinationFields({ stored }: { stored?: AlertDestination }) {
   return (

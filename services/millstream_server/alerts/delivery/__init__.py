@@ -1,1 +1,1 @@
-"""Sends notifications to webhooks, chat services and Alertmanager."""
+"""Sends notifications to their destinations. ``payloads.kinds`` lists the kinds."""

@@ -11,6 +11,7 @@ import structlog
 
 from millstream_server.alerts.delivery.failures import Failure
 from millstream_server.alerts.delivery.outbox import DeliveryStatus, Outbox, Outcome
+from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.delivery.refreshes import Refreshes
 from millstream_server.alerts.delivery.sender import Sender
@@ -21,8 +22,6 @@ _log = structlog.get_logger()
 _BACKOFF_MS = 1000, 30_000
 #: How often a task checks whether a retry is due, and whether its destination has changed.
 _POLL_S = 0.5
-_CONCURRENT_REQUESTS_MAX = 4
-_ALERTS_PER_REQUEST_MAX = 64
 
 
 class _Queue(msgspec.Struct):
@@ -58,13 +57,13 @@ class Dispatcher:
     def send(self, destination: str, notification: Notification) -> None:
         """Queue a notification, unless its id is already queued."""
         queue, now_ms = self._queue_of(destination), self._clock.monotonic_ms()
-        if self._is_alertmanager(destination):
+        if self._needs_refreshes(destination):
             queue.refreshes.note(notification, now_ms)
         self._report(queue.outbox.add(notification, now_ms))
         queue.has_work.set()
 
     def refresh(self, firing: Iterable[tuple[str, Notification]]) -> None:
-        """Keep Alertmanagers up to date, given all firing alerts and their destinations.
+        """Plan the periodic refreshes, given all firing alerts and their destinations.
 
         Call this after each fenced write. With a timer instead, a deposed evaluator would fire
         the alerts that its successor has resolved."""
@@ -72,7 +71,7 @@ class Dispatcher:
         for name, notification in firing:
             alerts[name].append(notification)
         now_ms = self._clock.monotonic_ms()
-        for name in filter(self._is_alertmanager, alerts.keys() | self._queues.keys()):
+        for name in filter(self._needs_refreshes, alerts.keys() | self._queues.keys()):
             queue = self._queue_of(name)
             queue.refreshes.plan(alerts[name], queue.outbox.pending_alerts(), now_ms)
             queue.has_work.set()
@@ -88,9 +87,9 @@ class Dispatcher:
             task.cancel()
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
 
-    def _is_alertmanager(self, name: str) -> bool:
+    def _needs_refreshes(self, name: str) -> bool:
         destination = self._destination_of(name)
-        return destination is not None and destination.kind == "alertmanager"
+        return destination is not None and DESTINATION_KINDS[destination.kind].needs_refreshes
 
     def _queue_of(self, name: str) -> _Queue:
         if name not in self._queues:
@@ -123,22 +122,29 @@ class Dispatcher:
             for sent in batch:
                 self._report(queue.outbox.finish(sent.id, failure, self._clock.monotonic_ms()))
 
-        is_alertmanager = destination.kind == "alertmanager"
-        count_max = _ALERTS_PER_REQUEST_MAX if is_alertmanager else _CONCURRENT_REQUESTS_MAX
-        if due := queue.outbox.take(count_max, self._clock.monotonic_ms(), holds=is_alertmanager):
-            batches = [due] if is_alertmanager else [[notification] for notification in due]
+        kind = DESTINATION_KINDS[destination.kind]
+        batch_size = kind.notifications_per_request_max
+        due = queue.outbox.take(
+            batch_size * kind.concurrent_requests_max,
+            self._clock.monotonic_ms(),
+            holds=kind.needs_delayed_resolutions,
+        )
+        if due:
+            batches = [due[start : start + batch_size] for start in range(0, len(due), batch_size)]
             await asyncio.gather(*map(attempt, batches))
         return bool(due)
 
     async def _refresh(self, destination: Destination, queue: _Queue) -> bool:
         """Send the next refreshes. Returns False if none is due."""
         now_ms = self._clock.monotonic_ms()
-        if destination.kind != "alertmanager" or queue.refreshes.is_unneeded:
+        kind = DESTINATION_KINDS[destination.kind]
+        if not kind.needs_refreshes or queue.refreshes.is_unneeded:
             queue.outbox.finish_refresh(None, now_ms)
             return False
         if queue.outbox.is_throttled(now_ms):
             return False
-        if due := queue.refreshes.take(_ALERTS_PER_REQUEST_MAX):
+        due = queue.refreshes.take(kind.notifications_per_request_max)
+        if due:
             failure = await self._post(destination, queue, due)
             queue.outbox.finish_refresh(failure, self._clock.monotonic_ms())
         return bool(due)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 
 from millstream_server.alerts.delivery.failures import Failure, failure_of
-from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.runtime.network import http_client
 
@@ -26,7 +26,7 @@ class Sender:
     async def post(
         self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
     ) -> Failure | None:
-        """Send one request. Only an Alertmanager accepts several notifications in it."""
+        """Send one request. The destination's kind limits the number of notifications in it."""
         loop = asyncio.get_running_loop()
         result: Future[Failure | None] = Future()
 
@@ -75,19 +75,14 @@ class Sender:
             return Failure(
                 "backups omit its URL: enter it again with `millstream alert destination create`"
             )
-        url, headers = destination.url, {"Content-Type": "application/json"}
-        if destination.kind == "alertmanager":
-            url, body = alertmanager.endpoint(url), alertmanager.body(notifications, wall_ms)
-        else:
-            (notification,) = notifications
-            body = (slack.body if destination.kind == "slack" else webhook.body)(notification)
-            headers["Idempotency-Key"] = notification.id
+        kind = DESTINATION_KINDS[destination.kind]
+        request = kind.build_request(destination, notifications, wall_ms)
         try:
             response = http_client.request(
                 "POST",
-                url,
-                headers,
-                body,
+                request.url,
+                {"Content-Type": "application/json", **request.headers},
+                request.body,
                 tls=self._tls_context,
                 timeout_s=_TIMEOUT_S,
                 is_wanted=may_send,

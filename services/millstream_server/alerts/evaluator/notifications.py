@@ -1,9 +1,7 @@
 """Builds the notification for an event. No I/O."""
 
 from collections.abc import Sequence
-from typing import Literal
 
-from millstream.v1 import alert_service_pb2 as pb
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata import catalog
 from millstream_server.alerts.decisions.state import Event
@@ -16,17 +14,13 @@ from millstream_server.alerts.delivery.payloads.notification import (
     Sample,
 )
 
-_KINDS: dict[int, Literal["webhook", "slack", "alertmanager"]] = {
-    pb.ALERT_DESTINATION_KIND_WEBHOOK: "webhook",
-    pb.ALERT_DESTINATION_KIND_SLACK: "slack",
-    pb.ALERT_DESTINATION_KIND_ALERTMANAGER: "alertmanager",
-}
 _SAMPLE_LENGTH_MAX = 4000
 
 
 def destination_of(stored: catalog.Destination) -> Destination:
     """Convert a destination of the metadata."""
-    return Destination(name=stored.name, kind=_KINDS[stored.kind], url=stored.url)
+    kind = catalog.destination_kind_name(stored.kind)
+    return Destination(name=stored.name, kind=kind, url=stored.url)
 
 
 def notification_of(

@@ -8,11 +8,12 @@ from collections.abc import Iterable, Iterator
 from copy import deepcopy
 
 from millstream.v1 import alert_service_pb2 as pb
-from millstream_metadata.catalog import Destination
+from millstream_metadata.catalog import Destination, destination_kind_name
 from millstream_metadata.image import Image
 from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
+from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS, alternatives
 from millstream_server.alerts.owners import owner_caller, owner_of
 from millstream_server.alerts.serving.limits import ITEMS_MAX
 from millstream_server.alerts.serving.store import CatalogStore
@@ -78,7 +79,7 @@ class ApplyPlan:
         self, requested: pb.AlertDestination, change: ChangeCatalog
     ) -> pb.AlertChange:
         if not requested.kind or requested.kind not in pb.AlertDestinationKind.values():
-            raise invalid("the kind must be webhook, slack or alertmanager")
+            raise invalid(f"the kind must be {alternatives(DESTINATION_KINDS)}")
         name = requested.name or self._name_for(requested)
         old = self._destinations.get(name)
         if old and old.url and requested.name and self._request.create_only:
@@ -100,7 +101,7 @@ class ApplyPlan:
             if (known.kind, known.url) == (requested.kind, requested.url):
                 return name
         used = {*self._destinations, *(other.name for other in self._request.destinations)}
-        kind = pb.AlertDestinationKind.Name(requested.kind).rpartition("_")[2].lower()
+        kind = destination_kind_name(requested.kind)
         names = (f"{kind}-{number}" for number in itertools.count(1))
         return next(name for name in names if name not in used)
 

@@ -41,9 +41,10 @@ class AlertRule:
 
 @dataclass(frozen=True, slots=True)
 class AlertDestination:
-    """A receiver of notifications. ``kind`` is "webhook", "slack" or "alertmanager".
+    """A receiver of notifications. ``kind`` is, for example, "webhook" or "slack".
 
-    The cluster never returns ``url``. In a change, an empty URL keeps the stored one.
+    The kinds are the values of ``AlertDestinationKind`` in the API, in lower case and without their
+    prefix. The cluster never returns ``url``. In a change, an empty URL keeps the stored one.
     """
 
     name: str

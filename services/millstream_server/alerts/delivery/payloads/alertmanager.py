@@ -1,11 +1,15 @@
 """The request for version 2 of Alertmanager's API."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from millstream_server.alerts.delivery.payloads.notification import Notification
+from millstream_server.alerts.delivery.payloads.notification import (
+    Destination,
+    HttpPost,
+    Notification,
+)
 from millstream_server.alerts.delivery.payloads.text import details, inert, inert_label, iso_time
 
 #: Alertmanager resolves an alert that was not refreshed for this long. Prometheus uses minutes,
@@ -13,6 +17,13 @@ from millstream_server.alerts.delivery.payloads.text import details, inert, iner
 LIFETIME_MS = 24 * 3_600_000
 _TEST_LIFETIME_MS = 5 * 60_000
 _PATH = "/api/v2/alerts"
+
+
+def request(
+    destination: Destination, notifications: Sequence[Notification], now_ms: int
+) -> HttpPost:
+    """Return one request for all the notifications."""
+    return HttpPost(url=endpoint(destination.url), body=body(notifications, now_ms))
 
 
 def endpoint(url: str) -> str:

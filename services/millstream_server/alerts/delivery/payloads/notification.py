@@ -12,11 +12,23 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
     """A receiver of notifications. Its URL is a secret."""
 
     name: str
-    kind: Literal["webhook", "slack", "alertmanager"]
+    #: A key of ``DESTINATION_KINDS``.
+    kind: str
     url: str
 
     def __repr__(self) -> str:
         return f"Destination(name={self.name!r}, kind={self.kind!r})"
+
+
+class HttpPost(msgspec.Struct, frozen=True, kw_only=True):
+    """A request with a JSON body. Its representation omits the URL, which is a secret."""
+
+    url: str
+    body: bytes
+    headers: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        return f"HttpPost({len(self.body)} bytes)"
 
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,6 +6,12 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.alerts import options, reports
+from millstream_server.cli.commands.alerts.destination_options import (
+    ANY_URL_OPTION,
+    UrlsByKind,
+    destinations_of,
+    with_url_options,
+)
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
 from millstream_server.cli.invocation.names import (
@@ -22,6 +28,7 @@ from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
 _TEST_TIMEOUT_S = 600
 
 
+@with_url_options
 def create(
     invocation: Invocation,
     name: options.Name,
@@ -43,9 +50,8 @@ def create(
             autocompletion=complete_destination,
         ),
     ] = None,
-    webhook: options.Webhook = None,
-    slack: options.Slack = None,
-    alertmanager: options.Alertmanager = None,
+    *,
+    urls: UrlsByKind,
     labels: Annotated[
         list[str] | None,
         typer.Option("--label", metavar="KEY=VALUE", help="Add a label, such as `severity=page`."),
@@ -74,7 +80,7 @@ def create(
     if "kind" not in condition:
         raise UsageError(options.NO_CONDITION)
     if any("://" in destination for destination in to or ()):
-        raise UsageError("--to takes names; pass a URL with --webhook, --slack or --alertmanager")
+        raise UsageError(f"--to takes names; pass a URL with {ANY_URL_OPTION}")
     rule = AlertRule(
         name,
         topics_of(topics),
@@ -84,7 +90,7 @@ def create(
         description=description,
         **condition,
     )
-    destinations = options.destinations_of("", webhook, slack, alertmanager)
+    destinations = destinations_of("", urls)
     with invocation.admin() as admin:
         try:
             changes = admin.apply_alerts(

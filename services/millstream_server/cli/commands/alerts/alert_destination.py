@@ -4,7 +4,13 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.commands.alerts import options, reports
+from millstream_server.cli.commands.alerts import reports
+from millstream_server.cli.commands.alerts.destination_options import (
+    ANY_URL_OPTION,
+    UrlsByKind,
+    destinations_of,
+    with_url_options,
+)
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_destination
@@ -37,12 +43,12 @@ def list_destinations(invocation: Invocation) -> None:
     invocation.output.show(rows, Table(_COLUMNS, spaced, empty=empty))
 
 
+@with_url_options
 def create(
     invocation: Invocation,
     name: _Name,
-    webhook: options.Webhook = None,
-    slack: options.Slack = None,
-    alertmanager: options.Alertmanager = None,
+    *,
+    urls: UrlsByKind,
     replaces: Annotated[
         bool, typer.Option("--replace", help="Replace the destination if it exists.")
     ] = False,
@@ -54,9 +60,9 @@ def create(
 
         millstream alert destination create oncall --slack @slack.url
     """
-    destinations = options.destinations_of(name, webhook, slack, alertmanager)
+    destinations = destinations_of(name, urls)
     if len(destinations) != 1:
-        raise UsageError("pass exactly one URL, with --webhook, --slack or --alertmanager")
+        raise UsageError(f"pass exactly one URL, with {ANY_URL_OPTION}")
     with invocation.admin() as admin:
         changes = admin.apply_alerts(
             destinations=destinations, create_only=not replaces, validate_only=invocation.dry_run

@@ -8,11 +8,13 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.commands.alerts import reports
+from millstream_server.cli.commands.alerts.destination_options import with_kinds_in_help
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_alert
 
 
+@with_kinds_in_help
 def apply(
     invocation: Invocation,
     path: Annotated[
@@ -41,8 +43,8 @@ def apply(
           to: [oncall]
 
     A rule can also have `silence`, `newPattern`, `stats`, `by`, `baseline`, `labels` and
-    `description`, as in `millstream alert create`. A destination's `kind` is `webhook`, `slack` or
-    `alertmanager`. It has a `url`, a `urlEnv`, or a `urlFile` that is relative to the file.
+    `description`, as in `millstream alert create`. A destination's `kind` is {kinds}.
+    It has a `url`, a `urlEnv`, or a `urlFile` that is relative to the file.
     `--prune` recognizes the file by its `source`, or else by its absolute path.
     """
     from millstream_server.cli.commands.alerts.rule_file import RuleFile

@@ -1,17 +1,13 @@
-"""The options that define a rule or a destination."""
+"""The options that define a rule."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_alert
 from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
-
-if TYPE_CHECKING:
-    from millstream import AlertDestination
 
 NO_CONDITION = "say when the rule fires, with exactly one of --above N, --silence and --new-pattern"
 
@@ -64,20 +60,6 @@ Baseline = Annotated[
         "a new `--silence` rule expects (by default `5m`).",
     ),
 ]
-Webhook = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--webhook", metavar="URL", help="Notify a JSON webhook. `@FILE` reads a URL from a file."
-    ),
-]
-Slack = Annotated[
-    list[str] | None,
-    typer.Option("--slack", metavar="URL", help="Notify a Slack-compatible incoming webhook."),
-]
-Alertmanager = Annotated[
-    list[str] | None,
-    typer.Option("--alertmanager", metavar="URL", help="Notify a Prometheus Alertmanager."),
-]
 
 
 def kinds_of(above: float | None, silence: bool, new_pattern: bool) -> list[str]:
@@ -109,29 +91,6 @@ def condition_of(
     if by:
         condition["group_by"] = split(by)
     return condition
-
-
-def destinations_of(
-    name: str, webhook: Webhook, slack: Slack, alertmanager: Alertmanager
-) -> list["AlertDestination"]:
-    """Return a destination with this name for each URL. Raises UsageError."""
-    from millstream import AlertDestination
-
-    destinations = []
-    for kind, urls in (("webhook", webhook), ("slack", slack), ("alertmanager", alertmanager)):
-        for given in urls or ():
-            url = read_url(Path(given[1:])) if given.startswith("@") else given.strip()
-            if not url:
-                raise UsageError(f"the URL of --{kind} is empty")
-            destinations.append(AlertDestination(name, kind, url))
-    return destinations
-
-
-def read_url(path: Path) -> str:
-    """Return the URL in a file. Raises OSError or UsageError."""
-    if any(part.lower() in ("http:", "https:") for part in path.parts):
-        raise UsageError("a URL was given in place of the file that holds it")
-    return path.read_text("utf-8-sig", "replace").strip()
 
 
 def duration_ms(option: str, text: str) -> int:

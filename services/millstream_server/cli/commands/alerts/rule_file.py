@@ -8,7 +8,8 @@ from msgspec import field
 
 from millstream import AlertDestination, AlertRule
 from millstream_metadata.security.principals import TEXT_BYTES_MAX
-from millstream_server.cli.commands.alerts.options import duration_ms, kinds_of, read_url, split
+from millstream_server.cli.commands.alerts.destination_options import read_url
+from millstream_server.cli.commands.alerts.options import duration_ms, kinds_of, split
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.yaml_file import Entry
 from millstream_server.runtime.text.time_formats import format_duration, parse_duration_ms

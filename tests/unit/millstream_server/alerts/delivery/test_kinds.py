@@ -1,0 +1,34 @@
+"""The table of destinations agrees with the lists that cannot be derived from it."""
+
+import json
+
+import pytest
+
+from millstream.v1.alert_service_pb2 import AlertDestinationKind
+from millstream_metadata.catalog import destination_kind_name
+from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
+from millstream_server.alerts.delivery.payloads.notification import Destination
+from tests.fakes.notifications import TIME_MS, notification
+from tests.helm.rendering import CHART
+
+
+def test_each_value_of_the_enum_has_a_row():
+    names = [destination_kind_name(number) for number in AlertDestinationKind.values() if number]
+    assert list(DESTINATION_KINDS) == names
+
+
+def test_the_charts_schema_accepts_exactly_the_kinds_of_the_table():
+    schema = json.loads((CHART / "values.schema.json").read_text())
+    for name in ("provisioning", "alerts", "destinations"):
+        schema = schema["properties"][name]
+    assert schema["items"]["properties"]["kind"]["enum"] == list(DESTINATION_KINDS)
+
+
+@pytest.mark.parametrize("kind", DESTINATION_KINDS.values(), ids=DESTINATION_KINDS)
+def test_each_kind_builds_a_full_request_whose_representation_hides_the_url(kind):
+    destination = Destination(name="team", kind=kind.name, url="https://hooks.invalid/secret")
+    notifications = [notification()] * kind.notifications_per_request_max
+    request = kind.build_request(destination, notifications, TIME_MS)
+    assert request.url.startswith("https://hooks.invalid/")
+    assert json.loads(request.body)
+    assert "secret" not in repr(request)
