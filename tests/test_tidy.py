@@ -38,7 +38,16 @@ TOP_LEVEL_FILES = {
 BLOB_BYTES_MAX = 512 * 1024
 BINARY_OR_GENERATED = {".bin", ".binpb", ".db", ".segment", ".png", ".json", ".gz", ".tgz"}
 FORBIDDEN_NAMES = {"utils", "util", "common", "manager", "helpers", "misc"}
-PRODUCT = ("millstream", "millstream_server", "millstream_raft")
+IMPORT_ROOTS = (
+    "millstream",
+    "millstream_metadata",
+    "millstream_protocol",
+    "millstream_raft",
+    "millstream_server",
+    "tools",
+)
+# The top of a tool holds both its entry point and the modules that its packages share.
+ROOTS_WITH_PACKAGE_CIRCLES = {"tools", "millstream_metadata"}
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"\]\(([^():\s]+)\)")
 PAGE_NAME = re.compile(r"(?<![\w/.:-])[\w/.-]*\w\.md\b(?:#[\w-]+)?")
@@ -229,9 +238,15 @@ def test_circles_are_found() -> None:
     assert circles(imports) == {frozenset("bc"), frozenset("ef")}
 
 
+def test_the_check_for_circles_covers_every_package_of_the_wheel() -> None:
+    build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
+    packaged = {Path(folder).name for folder in build["targets"]["wheel"]["packages"]}
+    assert packaged <= set(IMPORT_ROOTS)
+
+
 def test_no_modules_and_no_packages_import_one_another_in_a_circle() -> None:
     """Imports inside functions and for type checkers alone count too: a reader follows them."""
-    graph = grimp.build_graph(*PRODUCT, cache_dir=None, exclude_type_checking_imports=False)
+    graph = grimp.build_graph(*IMPORT_ROOTS, cache_dir=None, exclude_type_checking_imports=False)
     modules = {name: graph.find_modules_directly_imported_by(name) for name in graph.modules}
     # A package is its ``__init__`` and the modules beside it, without the packages in it.
     package_of = {
@@ -242,5 +257,7 @@ def test_no_modules_and_no_packages_import_one_another_in_a_circle() -> None:
         packages[package_of[name]] |= {package_of[other] for other in imported}
     for package, imported in packages.items():
         imported.discard(package)
+        if package.partition(".")[0] in ROOTS_WITH_PACKAGE_CIRCLES:
+            imported.clear()
     assert circles(modules) == set()
     assert circles(packages) == set()

@@ -1,100 +1,15 @@
-"""Backups, restores and erasures in the metadata. ``backup_metadata.proto`` documents the items."""
+"""Checks of an image that backups, restores and erasures share."""
 
 from collections.abc import Mapping
-from copy import deepcopy
-from typing import TYPE_CHECKING
 
-from msgspec import Struct, field
-from msgspec.structs import replace
-
+from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX as REMEMBERED_TOPICS_MAX
+from millstream_metadata.backup_state import BackupState as BackupState
+from millstream_metadata.image import Image, NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 
-if TYPE_CHECKING:
-    from millstream_metadata.image import Image, NodeState
 
-#: The number of deleted topics, and of restored ones, that the image remembers for erasures.
-REMEMBERED_TOPICS_MAX = 1000
-
-
-class BackupState(Struct, frozen=True):
-    """Images share the messages, so they must never be modified."""
-
-    commit: pb.BackupCommit | None = None
-    #: The separate backups, by URL.
-    destinations: Mapping[str, pb.BackupDestination] = field(default_factory=dict)
-    origin: pb.RestoreOrigin | None = None
-    #: By topic id and partition number.
-    sources: Mapping[tuple[bytes, int], pb.RestoreSource] = field(default_factory=dict)
-    #: By number, in ascending order.
-    erasures: Mapping[int, pb.Erasure] = field(default_factory=dict)
-    former_topics: tuple[pb.FormerTopic, ...] = ()
-    copies: tuple[pb.TopicCopy, ...] = ()
-
-    @classmethod
-    def of(cls, record: pb.BackupsRecord) -> "BackupState":
-        """Return the state in a snapshot."""
-        record = deepcopy(record)  # A submessage would keep the whole snapshot in memory.
-        return cls(
-            record.commit if record.HasField("commit") else None,
-            {item.url: item for item in record.destinations},
-            record.origin if record.HasField("origin") else None,
-            {(item.topic_id, item.partition): item for item in record.sources},
-            {item.number: item for item in record.erasures},
-            tuple(record.former_topics),
-            tuple(record.copies),
-        )
-
-    def record(self) -> pb.BackupsRecord:
-        """Return the state as a message. Equal states give equal messages."""
-        return pb.BackupsRecord(
-            commit=self.commit,
-            destinations=[self.destinations[url] for url in sorted(self.destinations)],
-            origin=self.origin,
-            sources=[self.sources[key] for key in sorted(self.sources)],
-            erasures=self.erasures.values(),
-            former_topics=self.former_topics,
-            copies=self.copies,
-        )
-
-    def with_former_topic(self, topic_id: bytes, name: str, partition_count: int) -> "BackupState":
-        """Return the state after the deletion of a topic."""
-        topic = pb.FormerTopic(topic_id=topic_id, name=name, partition_count=partition_count)
-        return replace(self, former_topics=(*self.former_topics, topic)[-REMEMBERED_TOPICS_MAX:])
-
-    def with_copy(self, topic_id: bytes, source_topic_id: bytes) -> "BackupState":
-        """Return the state after a topic was restored under a new id."""
-        copy = pb.TopicCopy(topic_id=topic_id, source_topic_id=source_topic_id)
-        return replace(self, copies=(*self.copies, copy)[-REMEMBERED_TOPICS_MAX:])
-
-    @property
-    def is_importing(self) -> bool:
-        """True while the cluster lacks some topics of the backup that it is created from."""
-        return self.origin is not None and not self.origin.is_imported
-
-    def source(self, topic_id: bytes, partition: int) -> pb.RestoreSource | None:
-        """Return a partition's restore source, or None if it is not being restored."""
-        return self.sources.get((topic_id, partition))
-
-    def is_restoring(self, topic_id: bytes) -> bool:
-        """Return True if any partition of a topic has a restore source."""
-        return any(key[0] == topic_id for key in self.sources)
-
-    @property
-    def last_erasure(self) -> int:
-        """The number of the newest erasure, or 0."""
-        return len(self.erasures)
-
-    def pending_erasures(self) -> list[pb.Erasure]:
-        """Return the erasures that are not complete, oldest first."""
-        return [
-            erasure
-            for erasure in self.erasures.values()
-            if not (erasure.are_replicas_clean and erasure.is_backup_clean)
-        ]
-
-
-def unreported_brokers(erasure: pb.Erasure, nodes: Mapping[int, "NodeState"]) -> list[int]:
+def unreported_brokers(erasure: pb.Erasure, nodes: Mapping[int, NodeState]) -> list[int]:
     """Return the brokers that must still finish the current pass. Brokers without a replica count
     too, because they may have the files of a former replica."""
     if erasure.are_replicas_clean:
@@ -103,7 +18,7 @@ def unreported_brokers(erasure: pb.Erasure, nodes: Mapping[int, "NodeState"]) ->
     return sorted(brokers.difference(erasure.reported_node_ids))
 
 
-def check_imported(image: "Image", *, restores: bool) -> None:
+def check_imported(image: Image, *, restores: bool) -> None:
     """Raise a retriable ServiceError while the cluster lacks the users, ACLs or topics of its
     backup. ``restores`` is True on a node with ``restore.from``."""
     if image.awaits_import if restores else image.backups.is_importing:

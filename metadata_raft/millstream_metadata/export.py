@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.image_codec import encode_image

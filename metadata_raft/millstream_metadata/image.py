@@ -16,7 +16,7 @@ from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from millstream_metadata.archive import ArchiveState
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.metadata_version import (

@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
 from millstream_metadata.archive import ArchiveState
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import (
     DefaultRetention,

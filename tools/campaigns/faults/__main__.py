@@ -32,7 +32,8 @@ from typing import Any
 
 from tools.campaigns.faults.catalogue import CLASSES_ALONE, choose
 from tools.campaigns.faults.disks import DisksForbidden, enter_own_namespace
-from tools.campaigns.faults.runner import Campaign, Plan
+from tools.campaigns.faults.runner import Campaign
+from tools.campaigns.faults.schedule import Plan
 from tools.campaigns.faults.verdict import Gaps, Verdict, void_reasons
 from tools.figures import integer, print_result, progress
 

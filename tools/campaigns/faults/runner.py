@@ -16,7 +16,7 @@ from tools.campaigns.faults.backups.workload import Backups
 from tools.campaigns.faults.catalogue import CLASSES
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
-from tools.campaigns.faults.schedule import Planned, draw
+from tools.campaigns.faults.schedule import Plan, Planned, draw
 from tools.campaigns.faults.transaction_ends import note_final_state, unstable_offsets
 from tools.campaigns.faults.verdict import Verdict, reach_verdict
 from tools.campaigns.faults.world import FSYNC, GROUP, INPUT, PROCESSORS, World
@@ -29,26 +29,6 @@ _FINAL_S = 330.0
 # How long a healed cluster may make no progress. It is well above every transaction timeout.
 _STALLED_S = 180.0
 _PROGRESS_S = 30.0
-
-
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """The parameters of a run."""
-
-    seed: int
-    seconds: float
-    # The schedule is drawn from all wanted classes, so that it is the same on every machine. Faults
-    # that do not work on this machine are skipped when they are due.
-    classes: tuple[str, ...]
-    skipped: frozenset[str]
-    rate: int
-    disks: bool
-    transactions: bool
-    archive: bool
-    backups: bool
-    # How to falsify the history before it is checked, to prove that the checker finds anomalies.
-    tamper: str = ""
-    edn: Path | None = None
 
 
 @dataclass(slots=True)
@@ -111,7 +91,8 @@ class Campaign:
                 problems += _wait_for_none("the archive's backlog", partial(archive_backlog, world))
                 problems += _wait_for_none("pending evictions", partial(awaited_eviction, world))
             world.end(world.nodes("broker"))
-            verdict = reach_verdict(self, seconds)
+            self.say("judging")
+            verdict = reach_verdict(world, plan, backups, seconds=seconds, healed_s=self.healed_s)
             verdict.problems[:0] = problems + world.crashed_clients
             verdict.settled_s = settled_s
             return verdict

@@ -1,4 +1,4 @@
-"""Draws the schedule of faults from a seed. This module does no I/O.
+"""The plan of a run, and the schedule of faults that its seed gives. This module does no I/O.
 
 A quiet start is followed by periods that each use a random subset of the fault classes. A quarter
 of the periods have no faults. The others have a fault about every five seconds.
@@ -6,6 +6,7 @@ of the periods have no faults. The others have a fault about every five seconds.
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 
 QUIET_S = 10.0
@@ -13,6 +14,26 @@ PERIOD_S = 30.0
 BETWEEN_S = (3.0, 7.0)
 _QUIET_PERIODS = 0.25
 _CLASSES_AT_ONCE = (1, 2, 3, 4)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The parameters of a run."""
+
+    seed: int
+    seconds: float
+    # The schedule is drawn from all wanted classes, so that it is the same on every machine. Faults
+    # that do not work on this machine are skipped when they are due.
+    classes: tuple[str, ...]
+    skipped: frozenset[str]
+    rate: int
+    disks: bool
+    transactions: bool
+    archive: bool
+    backups: bool
+    # How to falsify the history before it is checked, to prove that the checker finds anomalies.
+    tamper: str = ""
+    edn: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)

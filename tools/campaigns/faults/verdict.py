@@ -5,7 +5,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.checker.clients.notes import Key, read_notes
 from tests.checker.edn import export
@@ -16,6 +16,8 @@ from tests.checker.replicas import ReplicaFiles, compare
 from tests.checker.stored_logs import Entry
 from tests.checker.versions import Anomaly
 from tools.campaigns.faults.archive_checks import archived_entries
+from tools.campaigns.faults.backups.workload import Backups
+from tools.campaigns.faults.schedule import Plan
 from tools.campaigns.faults.world import (
     ARCHIVE_READER,
     FSYNC,
@@ -24,9 +26,6 @@ from tools.campaigns.faults.world import (
     LeaderLoss,
     World,
 )
-
-if TYPE_CHECKING:
-    from tools.campaigns.faults.runner import Campaign
 
 # A record acknowledged with acks=1 is safe only after it is replicated. Its loss is excused if a
 # fault was active within this many seconds.
@@ -90,10 +89,11 @@ class Verdict:
         return sum(self.anomalies[name] for name in _REORDERED)
 
 
-def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
-    """Check the notes of all clients and the files of the stopped brokers."""
-    world, plan = campaign.world, campaign.plan
-    campaign.say("judging")
+def reach_verdict(
+    world: World, plan: Plan, backups: Backups | None, *, seconds: float, healed_s: float
+) -> Verdict:
+    """Check the notes of all clients and the files of the stopped brokers. The faults lasted for
+    ``seconds``, and the cluster had recovered at the monotonic time ``healed_s``."""
     reading = read_notes(world.fleet.notes, world.retired)
     if plan.tamper:
         tamper(reading.history, plan.tamper)
@@ -109,7 +109,7 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
     anomalies = judge(reading.history, Expectations(excused=excuse, visible=_is_replicated))
     for anomaly in anomalies:
         _take(verdict, anomaly, world)
-    for name, text in campaign.backups.anomalies(reading.history) if campaign.backups else ():
+    for name, text in backups.anomalies(reading.history) if backups else ():
         verdict.anomalies[name] += 1
         if verdict.anomalies[name] <= _SHOWN:
             verdict.shown.append(f"{name}: {text}")
@@ -117,7 +117,7 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
     lags = realtime_lags(reading.history, lambda send: _is_replicated(send) and not excuse(send))
     # These readers start late and from the beginning, so their lag is meaningless.
     lags = [lag for lag in lags if not str(lag.process).startswith(("final", ARCHIVE_READER))]
-    verdict.lag_ms = summarize_lags(lags, campaign.healed_s)
+    verdict.lag_ms = summarize_lags(lags, healed_s)
     _compare_replicas(verdict, world, reading.history)
     _measure_gaps(verdict, world, reading.history)
     return verdict
