@@ -15,7 +15,7 @@ from millstream_metadata.topics.tiering import marked
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import MetadataEntry
 from millstream_server.archive.manifests.names import HEAD, PartitionFolder
-from millstream_server.broker.replicas.archive_status import ArchiveStatus
+from millstream_server.broker.features.archive import ArchiveStatus
 from millstream_server.broker.resources.config import ArchiveConfig
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
@@ -98,7 +98,7 @@ class ArchivingBrokers:
             archive_store=MemoryStore(self.bucket),
         )
         await node.start()
-        await until(lambda: node.app.replicas.context.archive.usable)
+        await until(lambda: node.app.archive.usable)
         if TOPIC not in self.metadata.image.topic_ids:
             await node.lead(TOPIC, **marked({"remote.storage.enable": "true"}))
         self.key = self.metadata.image.topic_ids[TOPIC], 0
@@ -118,8 +118,12 @@ class ArchivingBrokers:
         return self.leader.app.replicas.context
 
     @property
+    def feature(self):
+        return self.leader.app.archive
+
+    @property
     def store(self) -> MemoryStore:
-        return self.context.archive.store
+        return self.feature.binding.store
 
     @property
     def log(self):
@@ -181,7 +185,7 @@ class ArchivingBrokers:
 
     async def inspections(self, count: int = 10) -> None:
         """Wait until the archiver has had several opportunities to act."""
-        progress = self.context.archiving
+        progress = self.feature.progress
         for _ in range(count):
             await until(lambda before=progress.partitions: progress.partitions is not before)
 

@@ -11,8 +11,8 @@ class UnreliableWorker:
     """Takes the place of a broker's sealing worker."""
 
     def __init__(self, node: BrokerNode) -> None:
-        context = node.app.replicas.context
-        self._real, context.rewrites = context.rewrites, self
+        self._real = node.app.sealing.rewrites
+        node.app.sealing.rewrites = self
         self.dies = lambda job: False
         self.may_run = asyncio.Event()
         self.may_run.set()
@@ -28,3 +28,9 @@ class UnreliableWorker:
         if self.dies(job):
             raise ServiceError(Reason.UNAVAILABLE, "a sealing worker exited with code -9")
         return result
+
+    def restart(self) -> None:
+        self._real.restart()
+
+    async def close(self) -> None:
+        await self._real.close()

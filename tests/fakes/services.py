@@ -19,11 +19,7 @@ from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
-from millstream_server.broker.servicer import (
-    BROKER_SERVICE,
-    PARTITION_SEARCH_SERVICE,
-    SEARCH_SERVICE,
-)
+from millstream_server.broker.servicer import BROKER_SERVICE
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE
 from millstream_server.cluster.groups.group_front import GROUP_SERVICE
 from millstream_server.cluster.serving.metadata_servicer import METADATA_SERVICE
@@ -34,6 +30,10 @@ from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ER
 from millstream_server.logs.ingestion.text.receiver import LINE_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
+from millstream_server.search.broker.servicer import (
+    PARTITION_SEARCH_SERVICE,
+    SEARCH_SERVICE,
+)
 from millstream_server.search.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.security.serving.servicer import SECURITY_SERVICE
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
@@ -21,19 +21,16 @@ from millstream_server.alerts.serving.saved_searches import (
 )
 from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
 from millstream_server.alerts.serving.store import CatalogStore
-from millstream_server.backup.broker.continuous.servicer import (
-    CONTINUOUS_BACKUP_SERVICE,
-    ContinuousBackupServicer,
-)
-from millstream_server.backup.broker.cuts.servicer import BackupServicer
-from millstream_server.backup.broker.restoring.servicer import RESTORE_SERVICE, RestoreServicer
+from millstream_server.archive.broker.feature import BrokerArchive
+from millstream_server.backup.broker.feature import BrokerBackup
 from millstream_server.broker.admin.offsets import Offsets
-from millstream_server.broker.admin.resuming import Resuming
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
 from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE, DiskServicer
-from millstream_server.broker.fetch.subscribing import Subscribing
+from millstream_server.broker.features.loops import Loops
+from millstream_server.broker.features.sealing import SealedJobs
+from millstream_server.broker.fetch.subscribe_handler import SubscribeHandler
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.internal_log import InternalLog
@@ -43,21 +40,18 @@ from millstream_server.broker.lifecycle.restarting import (
     count_catching_up,
     count_under_min_isr_without,
 )
-from millstream_server.broker.maintenance.compacting import Compacting
+from millstream_server.broker.maintenance.compaction import CompactionScheduler
 from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
 from millstream_server.broker.maintenance.upkeep import Upkeep
-from millstream_server.broker.monitoring.archive_metrics import ArchiveMetrics
-from millstream_server.broker.monitoring.backup_metrics import BackupMetrics
+from millstream_server.broker.monitoring.metrics import BrokerMetrics
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
-from millstream_server.broker.produce.publishing import Publishing
+from millstream_server.broker.produce.publish_handler import PublishHandler
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.replicas.sealed_jobs import SealedJobs, fill_workers, rewrite_worker
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
@@ -66,13 +60,14 @@ from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.counters import BrokerCounters
 from millstream_server.broker.resources.disk import Disk
 from millstream_server.broker.resources.jobs import run_job
+from millstream_server.broker.resources.open_streams import OpenStreams
 from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
-from millstream_server.erasure.broker.servicer import Erasing
+from millstream_server.erasure.broker.feature import BrokerErasure
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.identity import NodeIdentity
@@ -82,11 +77,8 @@ from millstream_server.runtime.system.interfaces import Clock, Executor, Files, 
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.system.worker_pool import WorkerPool
-from millstream_server.sealing.broker.scheduler import Sealing
-from millstream_server.search.broker.partition_search import PartitionSearch
-from millstream_server.search.context import SearchContext
-from millstream_server.search.service import Searches
-from millstream_server.search.workers import Workers
+from millstream_server.sealing.broker.feature import BrokerSealing
+from millstream_server.search.broker.feature import BrokerSearch
 from millstream_server.security.authorization.authorizer import Authorizer
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig
@@ -94,9 +86,8 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
 
 if TYPE_CHECKING:
-    from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.store.interface import ObjectStore
-    from millstream_server.erasure.broker.replica_wiper import Wiper
+    from millstream_server.search.workers import Workers
 
 _log = structlog.get_logger()
 # File descriptors reserved for other files: two for each sync thread, and some spares.
@@ -123,7 +114,7 @@ class BrokerApp:
         metrics: CollectorRegistry,
         executor: ExecutorFactory | None = None,
         sealed_jobs: Callable[[], SealedJobs] | None = None,
-        search_workers: Workers | None = None,
+        search_workers: "Workers | None" = None,
         archive_store: "ObjectStore | None" = None,
         dial: Dial = dial_plaintext,
     ) -> None:
@@ -164,19 +155,16 @@ class BrokerApp:
             let_threads_run if executor is None else lambda: None,
             clock,
         )
-        self._search_workers = search_workers or Workers(config.search_workers)
+        self.search = BrokerSearch(config, search_workers)
         # A pool of their own, so that searches cannot starve ingestion.
         self._conversion_workers = WorkerPool(
             "conversion", conversion_worker.__name__, config.conversion_workers, niceness=0
         )
-        self._fills = sealed_jobs() if sealed_jobs else fill_workers()
-        self._rewrites = sealed_jobs() if sealed_jobs else rewrite_worker(config.seal_niceness)
+        self.sealing = BrokerSealing(config, sealed_jobs)
+        self.archive = BrokerArchive(config.archive, files, random, archive_store)
+        self.backup = BrokerBackup(random)
+        self._erasure = BrokerErasure(random)
         self._disk: Disk | None = None
-        self._files = files
-        self._archive_store = archive_store
-        self._archive: ArchiveBinding | None = None
-        # The tasks that run only with an archive, by name.
-        self._archive_loops: dict[str, Callable[[], Coroutine[None, None, None]]] = {}
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
         self._shutdown_steps: list[Callable[[], Awaitable[None]]] = []
@@ -233,7 +221,7 @@ class BrokerApp:
             on_registered=self._record_epoch,
             stuck_ms=self._watchdog.stuck_ms,
             disk_refuses=self._disk_refuses,
-            archive_usable=self._archive_usable,
+            archive_usable=self.archive.steadily_usable,
         )
 
     def rejection_reason(self) -> str:
@@ -242,9 +230,6 @@ class BrokerApp:
 
     def _disk_refuses(self) -> bool:
         return self._disk is not None and self._disk.refuses
-
-    def _archive_usable(self) -> bool | None:
-        return self._archive is not None and self._archive.steadily_usable()
 
     async def _record_epoch(self, epoch: int) -> None:
         """Record the node epoch on disk before anything is served in it (invariant 7, unclean
@@ -266,33 +251,12 @@ class BrokerApp:
         """Give the broker its view of the cluster, and the ACLs for the owners of alert rules."""
         config = self._config
         self._cluster = cluster
-        context = BrokerContext(
-            config,
-            self._identity.node_id,
-            clock=self._clock,
-            counters=self.counters,
-            cluster=cluster,
-            directory=self.directory,
-            writer=self.writer,
-            soon=self._soon,
-            reads=ReadPool(
-                [
-                    self._thread(f"log-read-{n}", is_bulk=True)
-                    for n in range(config.cold_read_threads)
-                ]
-            ),
-            checks=self._thread("batch-check"),
-            fills=self._fills,
-            rewrites=self._rewrites,
-            archive=self._open_archive() if config.archive.url else None,
-        )
+        context = self._create_context()
         if self._first_usage is not None:
             context.disk.note_first_usage(self._first_usage)
         self.replicas = Replicas(context)
         coordinators = TransactionCoordinators(cluster, self._dial)
         self._joins = Joins(context, coordinators)
-        self._backups = BackupServicer(self.replicas, self._peers, coordinators, self._random)
-        self._continuous = ContinuousBackupServicer(context.node_id, self._backups, self._peers)
         self.appender = Appender(self.replicas, self._joins)
         self._followed = FollowedPartitions(
             context,
@@ -312,18 +276,18 @@ class BrokerApp:
             on_led=self._leader.led,
         )
         compaction_thread = self._thread("log-compaction")
-        self._compacting = Compacting(self.replicas, compaction_thread)
-        self._sealing = Sealing(self.replicas, compaction_thread)
+        self._compaction = CompactionScheduler(self.replicas, compaction_thread)
+        self.sealing.attach(self.replicas, compaction_thread)
         self._upkeep = Upkeep(
             self.replicas, self._reconciler, self._followed, self._metrics, self._upkeep_thread
         )
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
-        publishing = Publishing(
+        publish_handler = PublishHandler(
             config, self.appender, routing, self._peers, self._clock, self._random
         )
         self.line_store = LineStore(
-            publishing,
+            publish_handler,
             ByteBudget(config.inflight_bytes_max, "broker"),
             self._clock,
             config.topic_defaults,
@@ -331,82 +295,80 @@ class BrokerApp:
             config.throttle_retry_ms,
             self._conversion_workers,
         )
-        search = self._search_context(routing)
+        streams = OpenStreams(self.counters)
         self._servicer = BrokerServicer(
             self.replicas,
             self.appender,
-            publishing,
-            Subscribing(self.replicas, routing, self._peers),
-            Searches(search),
+            publish_handler,
+            SubscribeHandler(self.replicas, routing, self._peers),
             self.offsets,
-            Resuming(self.replicas, routing, self._peers),
+            streams,
             self.path,
         )
-        self._attach_alerts(search, authorizer)
-        self._attach_erasing(routing, compaction_thread)
-        if context.archive is not None:
-            self._attach_archive(context.archive)
+        self.search.attach(self.replicas, routing, self._peers, streams)
+        self._attach_alerts(authorizer)
+        self._erasure.attach(
+            self.replicas,
+            log=InternalLog(ERASURES_TOPIC, self.replicas, self.appender),
+            routing=routing,
+            peers=self._peers,
+            search=self.search,
+            sealing=self.sealing,
+            evaluation=self._evaluation,
+            thread=compaction_thread,
+            conversion_workers=self._conversion_workers,
+        )
+        self.archive.attach(
+            self.replicas,
+            offsets=self.offsets,
+            routing=routing,
+            peers=self._peers,
+            create_thread=self._thread,
+        )
+        self.backup.attach(
+            self.replicas,
+            archive=self.archive,
+            peers=self._peers,
+            coordinators=coordinators,
+            upkeep_thread=self._upkeep_thread,
+            on_seeded=self._reconciler.queue,
+        )
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)
-        self._registry.register(ArchiveMetrics(self.replicas))
-        self._registry.register(BackupMetrics(context))
+        self._registry.register(self.archive.metrics)
+        self._registry.register(self.backup.metrics)
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)
 
-    def _open_archive(self) -> "ArchiveBinding":
-        """Raises ServiceError. A broker without an archive does not import its modules."""
-        from millstream_server.archive.binding import ArchiveBinding, startup_error
-        from millstream_server.archive.store.errors import StoreError
-        from millstream_server.archive.store.opening import open_store
+    def _create_context(self) -> BrokerContext:
+        """Raises ServiceError if the archive cannot be opened."""
+        config = self._config
+        read_threads = [
+            self._thread(f"log-read-{number}", is_bulk=True)
+            for number in range(config.cold_read_threads)
+        ]
+        check_thread = self._thread("batch-check")
+        self.archive.open(self._cluster)
+        return BrokerContext(
+            config,
+            self._identity.node_id,
+            clock=self._clock,
+            counters=self.counters,
+            cluster=self._cluster,
+            directory=self.directory,
+            writer=self.writer,
+            soon=self._soon,
+            reads=ReadPool(read_threads),
+            checks=check_thread,
+            archiving=self.archive,
+            backups=self.backup,
+            erasures=self._erasure,
+            sealing=self.sealing,
+            search=self.search,
+        )
 
-        config = self._config.archive
-        try:
-            self._archive_store = store = self._archive_store or open_store(
-                config.url, endpoint=config.endpoint, region=config.region
-            )
-        except StoreError as error:
-            raise startup_error(error) from None
-        return ArchiveBinding(store, self._cluster, self._random, config.check_interval_ms)
-
-    def _attach_archive(self, archive: "ArchiveBinding") -> None:
-        self._archive = archive
-        self._archive_loops["broker-checks-archive"] = archive.run
-        self._attach_archiver(archive)
-        self._archive_loops["broker-reads-archive"] = self._attach_reads()
-
-    def _attach_reads(self) -> Callable[[], Coroutine[None, None, None]]:
-        from millstream_server.archive.broker.reading.reads import ArchivedReads
-
-        thread = self._thread("archive-cache")
-        reads = ArchivedReads(self.replicas, self._archive, self._files, thread)
-        self.replicas.reader.archived = reads
-        return reads.run
-
-    def _notice_restore(self, _delta: object) -> None:
-        """A broker without an archive needs remote reads only once a restore has begun."""
-        if self.replicas.reader.archived is None and self._cluster.image.backups.sources:
-            run = self._attach_reads()
-            self._tasks.append(asyncio.create_task(run(), name="broker-reads-backup"))
-
-    def _attach_archiver(self, archive: "ArchiveBinding") -> None:
-        from millstream_server.archive.broker.archiving.archiver import Archiver
-        from millstream_server.archive.broker.archiving.context import ArchiverContext
-        from millstream_server.archive.broker.archiving.deleted_topics import DeletedTopics
-        from millstream_server.archive.broker.archiving.eviction_checks import EvictionChecks
-        from millstream_server.archive.broker.archiving.watching import Watching
-
-        thread = self._thread("log-archiving", is_bulk=True)
-        context = ArchiverContext(self.replicas, self.offsets, archive, thread, self._random)
-        self._archive_loops["broker-archives"] = Archiver(context).run
-        self._archive_loops["broker-commits-uploads"] = context.commits.run
-        self._archive_loops["broker-watches-for-copies"] = context.presences.run
-        self._archive_loops["broker-removes-archived-topics"] = DeletedTopics(context).run
-        self._archive_loops["broker-checks-evictions"] = EvictionChecks(context).run
-        self._archive_loops["broker-watches-archive"] = Watching(context).run
-        self._archive_loops["broker-backs-up"] = self._continuous.attach(context).run
-
-    def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
+    def _attach_alerts(self, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)
         self._evaluation = Evaluation(
             AlertContext(
@@ -416,7 +378,7 @@ class BrokerApp:
                 random=self._random,
                 cluster=self._cluster,
                 authorizer=authorizer,
-                search=search,
+                search=self.search.context,
                 state_log=InternalLog(ALERT_STATE_TOPIC, self.replicas, self.appender),
                 history_log=InternalLog(ALERT_HISTORY_TOPIC, self.replicas, self.appender),
                 stub=self._peers.alert_stub,
@@ -424,43 +386,11 @@ class BrokerApp:
         )
         self._registry.register(self._evaluation)
 
-    def _attach_erasing(self, routing: Routing, thread: Executor) -> None:
-        def create_wiper() -> "Wiper":
-            from millstream_server.erasure.broker.replica_wiper import Wiper
-
-            pools = self._search_workers, self._conversion_workers
-            return Wiper(self.replicas, self._sealing.rewriting, thread, pools)
-
-        self.replicas.erasures = self._erasing = Erasing(
-            self.replicas,
-            log=InternalLog(ERASURES_TOPIC, self.replicas, self.appender),
-            routing=routing,
-            peers=self._peers,
-            random=self._random,
-            workers=self._search_workers,
-            evaluation=self._evaluation,
-            create_wiper=create_wiper,
-        )
-
     def _watch_disk(self) -> None:
         self._disk_servicer = DiskServicer(self.replicas, self.offsets)
         self._disk_limit = limit = DiskLimit(self.replicas, self._peers, self._disk_servicer)
         self._disk_monitor = monitor = DiskMonitor(self.replicas, self._peers, limit)
         self._registry.register(DiskMetrics(self.replicas.context.disk, monitor, limit))
-
-    def _search_context(self, routing: Routing) -> SearchContext:
-        config = self._config
-        return SearchContext(
-            self._clock,
-            routing,
-            PartitionSearch(self.replicas, self._search_workers),
-            self._peers.search_stub,
-            log_topics=config.log_topics,
-            searches_max=config.searches_max,
-            memory_bytes=config.search_memory_bytes,
-            failover_ms=config.search_failover_ms,
-            forward_timeout_ms=config.forward_timeout_ms,
-        )
 
     def _leader_stub(self, node_id: int) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
         return self._peers.replication_stub(self._cluster.image, node_id)
@@ -468,15 +398,14 @@ class BrokerApp:
     def register(self, table: CallTable) -> None:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
-        self._backups.register(table)
-        table.add(CONTINUOUS_BACKUP_SERVICE, self._continuous)
-        self._erasing.register(table)
+        self.search.register(table)
+        self.backup.register(table)
+        self._erasure.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(
             MONITORING_SERVICE,
             MonitoringServicer(self._cluster, self._peers, self._evaluation, self.replicas.context),
         )
-        table.add(RESTORE_SERVICE, RestoreServicer(self.replicas.context))
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)
         table.add(DISK_SERVICE, self._disk_servicer)
@@ -494,34 +423,33 @@ class BrokerApp:
                 self._leader.image_changed,
                 self._keeper.image_changed,
                 self._evaluation.image_changed,
-                self._erasing.image_changed,
+                self._erasure.image_changed,
             )
         ]
-        self._tasks += [
-            asyncio.create_task(self._reconciler.run(), name="broker-follows-image"),
-            asyncio.create_task(self._upkeep.run(), name="broker-upkeep"),
-            asyncio.create_task(self._upkeep.free_disk(), name="broker-frees-disk"),
-            asyncio.create_task(self._disk_monitor.run(), name="broker-watches-disk"),
-            asyncio.create_task(self._disk_limit.run(), name="broker-limits-disk"),
-            asyncio.create_task(Scrub(self.replicas).run(), name="broker-scrubs"),
-            asyncio.create_task(self._compacting.run(), name="broker-compacts"),
-            asyncio.create_task(self._sealing.watch(), name="broker-watches-unsealed"),
-            asyncio.create_task(self._sealing.work(), name="broker-seals"),
-            asyncio.create_task(self._reports.run(), name="broker-reports"),
-            asyncio.create_task(self._keeper.run(), name="broker-keeps-in-sync-sets"),
-            asyncio.create_task(self._usage.sample_traffic(), name="broker-samples-traffic"),
-            *(asyncio.create_task(run(), name=name) for name, run in self._archive_loops.items()),
-        ]
+        self._start_loops(
+            {
+                "broker-follows-image": self._reconciler.run,
+                "broker-upkeep": self._upkeep.run,
+                "broker-frees-disk": self._upkeep.free_disk,
+                "broker-watches-disk": self._disk_monitor.run,
+                "broker-limits-disk": self._disk_limit.run,
+                "broker-scrubs": Scrub(self.replicas).run,
+                "broker-compacts": self._compaction.run,
+                **self.sealing.loops(),
+                "broker-reports": self._reports.run,
+                "broker-keeps-in-sync-sets": self._keeper.run,
+                "broker-samples-traffic": self._usage.sample_traffic,
+                **self.archive.loops(),
+                **self.backup.loops(),
+                **self.archive.read_loops(),
+            }
+        )
 
-    async def check_archive(self) -> None:
-        """Check the archive once the node has a session. Raises ServiceError."""
-        if (archive := self.replicas.context.archive) is not None:
-            await archive.check_at_startup()
-        elif self._cluster.image.archive.archive_id:
-            _log.warning(
-                "the cluster has an archive, but this broker can neither read it nor upload to it",
-                action="set archive.url, and restart the node",
-            )
+    def _start_loops(self, loops: Loops) -> None:
+        self._tasks += [asyncio.create_task(run(), name=name) for name, run in loops.items()]
+
+    def _notice_restore(self, _delta: object) -> None:
+        self._start_loops(self.archive.notice_restore())
 
     async def wait_in_sync(self, timeout_ms: int) -> None:
         """Wait until this node's replicas have rejoined their ISRs after the start, or until the
@@ -584,12 +512,10 @@ class BrokerApp:
 
     async def end_threads(self) -> None:
         """Stop the threads and the worker processes, which may perform disk I/O."""
-        await self._search_workers.close()
+        await self.search.close()
         await self._conversion_workers.close()
-        await self._fills.close()
-        await self._rewrites.close()
-        if self._archive_store is not None:
-            await self._archive_store.close()
+        await self.sealing.close()
+        await self.archive.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []
@@ -613,7 +539,7 @@ class BrokerApp:
         self._leader.stop()
         for unsubscribe in self._unsubscribe:
             unsubscribe()
-        await self._erasing.close()
+        await self._erasure.close()
         await self._evaluation.close()
         for task in self._tasks:
             task.cancel()

@@ -181,10 +181,10 @@ class Node:
         await self._take_part(self._view)
         if self._broker is not None:
             try:
-                await self._broker.check_archive()
+                await self._broker.archive.check_at_startup()
             except ServiceError as error:
                 raise NodeStartError(str(error)) from None
-            archive = self._broker.replicas.context.archive
+            archive = self._broker.archive.binding
             image = self._view.image
             is_new = self._is_new_broker and not image.backups.commit and not image.backups.origin
             if archive is not None and is_new and self._import is None:
@@ -432,7 +432,7 @@ class Node:
         if config.restore_from:
             from millstream_server.node.restoring import ImportWait
 
-            progress = self._broker.replicas.context.backups if self._broker else None
+            progress = self._broker.backup.progress if self._broker else None
             self._import = ImportWait(config, self._view, progress)
             server.table.precondition = self._import.check_imported
         if "coordinator" in identity.roles:

@@ -9,7 +9,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.broker.replicas.backup_status import BackupProgress
+from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.node.config import NodeConfig
 

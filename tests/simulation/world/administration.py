@@ -147,14 +147,14 @@ class Operator:
     def resume_archiving(self) -> None:
         """Resume each partition whose log contradicts the archive."""
         for machine in self._world.brokers:
-            progress = machine.app.replicas.context.archiving if machine.serves else None
-            for key, status in progress.partitions.items() if progress else ():
+            archive = machine.app.archive if machine.serves else None
+            for key, status in archive.partitions.items() if archive else ():
                 if status.conflict:
-                    machine.process.spawn(self._resume(progress, key))
+                    machine.process.spawn(self._resume(archive.archiver, key))
 
-    async def _resume(self, progress: Any, key: Any) -> None:
+    async def _resume(self, archiver: Any, key: Any) -> None:
         with suppress(ServiceError):
-            if await progress.resume(key):
+            if await archiver.resume(key):
                 self._world.count("archiving_resumed")
 
     def elect_preferred(self) -> None:

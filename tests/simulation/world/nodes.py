@@ -347,7 +347,7 @@ class BrokerMachine(Machine):
         public = MetadataServicer(view, world.settings.cluster)
         app.attach(view, open_authorizer(view))
         if world.settings.metadata.restore.url:  # As on a node with restore.from.
-            app.replicas.context.backups.import_problem = "the import has not begun"
+            app.backup.progress.import_problem = "the import has not begun"
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
         app.register(table)

@@ -474,7 +474,7 @@ class _Schedule:
             lines += [str(machine.app.replicas.context.archiving.partitions) for machine in serving]
             lines += [f"unused: {key}" for key in self._garbage()]
         if self._plan.backup:
-            lines += [f"backup: {one.app.replicas.context.backups.error}" for one in serving]
+            lines += [f"backup: {one.app.backup.progress.error}" for one in serving]
             lines.append(str(self._injector.erasures))
         return "\n    ".join([*lines, str(self._groups), str(self._transactions)])
 

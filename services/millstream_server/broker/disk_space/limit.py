@@ -100,7 +100,7 @@ class DiskLimit:
         by_topic: Counter[bytes] = Counter()
         for replica in limited:
             by_topic[replica.state.topic_id] += sizes[replica.log.key]
-        shared_bytes = 0 if is_urgent else context.lasting_backlog.shared_bytes
+        shared_bytes = 0 if is_urgent else context.sealing.lasting_backlog.shared_bytes
         counted_bytes = sum(sizes.values()) + shared_bytes
         excess_bytes = min(used_bytes, counted_bytes) - limit
         deletable = limit_plan.deletable_bytes(by_topic.total(), limit)

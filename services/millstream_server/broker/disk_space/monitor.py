@@ -60,7 +60,7 @@ class DiskMonitor:
             rejected_topic_ids=sorted(self._context.disk.rejected_topic_ids),
             limit_bytes=self._limit.size_bytes or 0,
             limit_obstacle=self._limit.obstacle,
-            sealing_obstacle=self._context.seal_backlog.stuck_reason,
+            sealing_obstacle=self._context.sealing.backlog.stuck_reason,
             limit_has_deleted=self._limit.has_deleted,
         )
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -35,9 +35,6 @@ from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochEnd
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
-
-if TYPE_CHECKING:
-    from millstream_server.backup.broker.restoring.restorer import Restorer
 
 _log = structlog.get_logger()
 # The number of partitions that are processed together. It is large enough to share syncs, and small
@@ -83,7 +80,6 @@ class Reconciler:
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
         self._orphans_reported = False
-        self._restorer: Restorer | None = None
         self._default_retention = self._context.cluster.retention.topic_configs
 
     def image_changed(self, delta: Delta) -> None:
@@ -128,9 +124,10 @@ class Reconciler:
         self._wake.set()
 
     def _log_failed(self, replica: Replica) -> None:
-        self._queue(replica.log.key)
+        self.queue(replica.log.key)
 
-    def _queue(self, key: _Key) -> None:
+    def queue(self, key: _Key) -> None:
+        """Have a partition reconciled again."""
         self._changed[key] = None
         self._wake.set()
 
@@ -146,8 +143,7 @@ class Reconciler:
         try:
             await self._apply_changes()
         finally:
-            if self._restorer is not None:
-                await self._restorer.close()
+            await self._context.backups.stop_restores()
 
     async def _apply_changes(self) -> None:
         while True:
@@ -285,13 +281,8 @@ class Reconciler:
         """Begin to restore a replica that has a restore source. Return True if its log cannot be
         opened yet, in which case the restorer queues the partition later."""
         key = (topic.topic_id, state.number)
-        if self._restorer is None:
-            if key not in self.image.backups.sources:
-                return False
-            from millstream_server.backup.broker.restoring.restorer import Restorer
-
-            self._restorer = Restorer(self._replicas, self._upkeep, on_seeded=self._queue)
-        return self._restorer.awaits_seed(key, self._log_config(topic, state))
+        backups = self._context.backups
+        return backups.may_restore(key) and backups.awaits_seed(key, self._log_config(topic, state))
 
     async def _mark(self, key: _Key) -> None:
         """Mark the log as corrupt on the disk, in case the process exits before the repair is

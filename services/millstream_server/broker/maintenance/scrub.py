@@ -91,7 +91,7 @@ class Scrub:
         """Verify some batches or a whole sealed segment, and return the offset after them."""
         segment = log.segments.holding(offset)
         if isinstance(segment, SealedSegment):
-            async for size in verify_sealed(self._context.rewrites, log, segment):
+            async for size in verify_sealed(self._context.sealing.rewrites, log, segment):
                 await self._pay(size, rate)
             # If the segment was replaced meanwhile, the rewrite has verified the rest of it.
             return segment.tail.next_offset

@@ -8,7 +8,7 @@ import structlog
 from millstream_server.broker.disk_space.eviction import Eviction
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.maintenance.overdue_records import has_overdue_records
-from millstream_server.broker.replicas.metrics import BrokerMetrics
+from millstream_server.broker.monitoring.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.unsealed import lasting_bytes
@@ -80,7 +80,7 @@ class Upkeep:
             replica = self._replicas.by_key.get(key)
             if replica is not None:
                 self._retain(replica)
-        if context.archive is not None:
+        if context.archiving.is_configured:
             await self._eviction.turn(is_freeing=is_freeing)
 
     async def _inspected(self, keys: list[tuple[bytes, int]]) -> list[tuple[bytes, int]]:

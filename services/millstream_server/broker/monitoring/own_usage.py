@@ -9,15 +9,12 @@ from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.disk_space.monitor import DiskMonitor
-from millstream_server.broker.monitoring.own_archive import (
-    archive_report,
-    describe_uploads,
-    folder_url,
-)
+from millstream_server.broker.features.archive import ProposedRetention
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
@@ -52,7 +49,7 @@ class OwnUsage:
         self, request: pb.GetBrokerUsageRequest, caller: Caller
     ) -> pb.GetBrokerUsageResponse:
         """Return the disk and the traffic of this broker."""
-        context, backups = self._context, self._context.backups
+        context = self._context
         try:
             total, free = await context.disk.read_usage(context.reads)
         except OSError as error:
@@ -72,13 +69,8 @@ class OwnUsage:
             usage=usage,
             has_overdue_records=overdue,
             disk=self._monitor.report(),
-            archive=archive_report(self._replicas),
-            backup=pb.BackupReport(
-                error=backups.error,
-                import_problem=backups.import_problem,
-                cleanup_fails=bool(backups.cleanup_error),
-                deleted_topics=backups.deleted_topics if request.include_deleted_topics else (),
-            ),
+            archive=context.archiving.report(),
+            backup=context.backups.report(with_deleted_topics=request.include_deleted_topics),
         )
 
     async def get_replica_usage(
@@ -88,7 +80,7 @@ class OwnUsage:
         wanted, clock = set(request.topic_ids), self._context.clock
         await self._wait_until_opened(wanted, request.min_version)
         traffic = self._traffic.recent(clock.monotonic_ms())
-        response = pb.GetReplicaUsageResponse(archive_url=folder_url(self._context))
+        response = pb.GetReplicaUsageResponse(archive_url=self._context.archiving.folder_url())
         topics: dict[bytes, pb.HostedTopic] = {}
         found = [
             entry for entry in self._replicas.by_key.items() if not wanted or entry[0][0] in wanted
@@ -176,15 +168,12 @@ class OwnUsage:
         pointer = context.cluster.image.archive.pointer(*log.key)
         if local is None or pointer is None or not log.has_evicted:
             return local
-        if context.archive is None:
-            return None
-        from millstream_server.broker.monitoring.expired_archive import expired_in_both_tiers
-
         start_offset = log.start_offset + local.record_count
         if limits.ends_tiering:
             start_offset = max(start_offset, log.local_start_offset)
-        return await expired_in_both_tiers(
-            context, context.archive.manifests, replica, pointer, (age_ms, size_bytes), start_offset
+        proposed = ProposedRetention(age_ms, size_bytes, start_offset)
+        return await context.archiving.measure_expired(
+            log, proposed, lasting_bytes(context, replica)
         )
 
     async def _wait_until_opened(self, topic_ids: Collection[bytes], version: int) -> None:
@@ -230,8 +219,9 @@ class OwnUsage:
             described.replica_ids.extend(known)
             described.lag_records.extend([state.lag_records(replica_id) for replica_id in known])
             described.lag_ms.extend([state.lag_ms(replica_id, now_ms) for replica_id in known])
-            if status := self._context.archiving.partitions.get(replica.log.key):
-                described.uploads.CopyFrom(describe_uploads(state.topic, status))
+            uploads = self._context.archiving.describe_uploads(replica.log.key, state.topic)
+            if uploads is not None:
+                described.uploads.CopyFrom(uploads)
         return described
 
 

@@ -5,7 +5,7 @@ collection. Each handler then selects what its caller may see.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from millstream.v1 import monitoring_service_pb2 as pb
@@ -16,13 +16,6 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.broker.monitoring.archive_health import archive_findings
-from millstream_server.broker.monitoring.backup_health import (
-    BackupFacts,
-    backup_findings,
-    backups_response,
-)
-from millstream_server.broker.monitoring.backup_metrics import backup_facts
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
@@ -79,18 +72,12 @@ class MonitoringServicer:
         reports, alerts = await asyncio.gather(self._health_reports.get(), self._alerts.overview())
         image = await self._images.image()
         may_name = partial(caller.access.permits, TOPIC)
-        of_archive = archive_findings(
-            image,
-            {node_id: response.archive for node_id, response in reports.usage.items()},
-            may_name,
-            self._context.config.log_topics.includes,
-        )
+        archive_reports = {node_id: usage.archive for node_id, usage in reports.usage.items()}
+        of_archive = self._context.archiving.findings(image, archive_reports, may_name)
         of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
-        backups = self._backup_facts(reports.usage)
-        keeps_old_versions = self._context.backups.keeps_old_versions
-        if keeps_old_versions is not None:
-            backups = backups._replace(keeps_old_versions=await keeps_old_versions())
-        further = [*of_archive, *backup_findings(backups, may_name), *of_alerts]
+        backup_reports = [usage.backup for usage in reports.usage.values()]
+        backups = await self._context.backups.health(backup_reports, may_name)
+        further = [*of_archive, *backups.findings, *of_alerts]
         response = health_response(cluster_facts(image, reports), caller.access, further)
         if backups.at_risk_ms is not None:
             response.backup_age_ms = backups.at_risk_ms
@@ -102,11 +89,8 @@ class MonitoringServicer:
         """Return the state of the backups, including one that the caller has just taken."""
         self._check_image()
         usage, _ = await self._ask_for_usage(await self._images.image(), with_deleted_topics=True)
-        return backups_response(self._backup_facts(usage), partial(caller.access.permits, TOPIC))
-
-    def _backup_facts(self, usage: Mapping[int, usage_pb.GetBrokerUsageResponse]) -> BackupFacts:
         reports = [response.backup for response in usage.values()]
-        return backup_facts(self._context)._replace(reports=reports)
+        return self._context.backups.describe(reports, partial(caller.access.permits, TOPIC))
 
     async def describe_broker_usage(
         self, request: pb.DescribeBrokerUsageRequest, caller: Caller
@@ -255,7 +239,9 @@ class MonitoringServicer:
             return await forward(method, request, None, TIMEOUT_S)
 
         responses, failures = await ask_each(brokers, ask)
-        return ReplicaReports(self._plane.image, responses, sorted(failures))
+        return ReplicaReports(
+            self._plane.image, responses, sorted(failures), self._context.archiving
+        )
 
 
 def _brokers(image: Image) -> list[NodeState]:

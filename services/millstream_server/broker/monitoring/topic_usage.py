@@ -9,7 +9,7 @@ from millstream_protocol.v1.usage_service_pb2 import (
     HostedReplica,
     HostedTopic,
 )
-from millstream_server.broker.monitoring import archive_usage
+from millstream_server.broker.features.archive import ArchiveFeature
 
 
 class ReplicaReports:
@@ -20,9 +20,11 @@ class ReplicaReports:
         image: Image,
         responses: Mapping[int, GetReplicaUsageResponse],
         missing_broker_ids: list[int],
+        archive: ArchiveFeature,
     ) -> None:
         self.missing_broker_ids = missing_broker_ids
         self._image = image
+        self._archive = archive
         urls = [response.archive_url for response in responses.values() if response.archive_url]
         self.archive_url = max(urls, key=urls.count, default="")
         # By topic id and node id.
@@ -39,14 +41,22 @@ class ReplicaReports:
         computed = self._computed.get(key)
         if computed is None or computed[0] is not topic:
             usage = _usage(
-                self._image, topic, self._hosted.get(topic.topic_id, {}), with_partitions
+                self._image,
+                topic,
+                self._hosted.get(topic.topic_id, {}),
+                with_partitions,
+                self._archive,
             )
             computed = self._computed[key] = topic, usage
         return computed[1]
 
 
 def _usage(
-    image: Image, topic: TopicState, hosted: Mapping[int, HostedTopic], with_partitions: bool
+    image: Image,
+    topic: TopicState,
+    hosted: Mapping[int, HostedTopic],
+    with_partitions: bool,
+    archive: ArchiveFeature,
 ) -> pb.TopicUsage:
     partitions = topic.partitions
     usage = pb.TopicUsage(
@@ -70,6 +80,7 @@ def _usage(
     for node_id, part in hosted.items():
         for replica in part.replicas:
             reported.setdefault(replica.partition, {})[node_id] = replica
+    leaders = []
     for partition in partitions:
         replicas = reported.get(partition.number, {})
         for replica in replicas.values():
@@ -77,6 +88,7 @@ def _usage(
             usage.sealed_disk_bytes += replica.sealed_disk_bytes
             usage.sealed_record_bytes += replica.sealed_record_bytes
         leader = _leader(partition, replicas)
+        leaders.append(leader)
         # Without a leader, the largest replica is the best estimate of the partition.
         main = leader or max(
             replicas.values(), key=lambda replica: replica.size_bytes, default=None
@@ -86,16 +98,10 @@ def _usage(
             usage.record_count += max(0, main.high_watermark - main.log_start_offset)
         if with_partitions:
             _describe_partition(partition, replicas, leader, usage.partitions.add())
-    if archive_usage.is_tiered(image, topic):
-        tiers = [
-            archive_usage.of_partition(
-                image.archive.pointer(topic.topic_id, partition.number),
-                _leader(partition, reported.get(partition.number, {})),
-            )
-            for partition in partitions
-        ]
-        usage.archive.CopyFrom(archive_usage.of_topic([fields.archive for fields in tiers]))
-        for described, fields in zip(usage.partitions, tiers, strict=False):
+    tiered = archive.tiered_usage(image, topic, leaders)
+    if tiered is not None:
+        usage.archive.CopyFrom(tiered.total)
+        for described, fields in zip(usage.partitions, tiered.partitions, strict=False):
             described.MergeFrom(fields)
     return usage
 

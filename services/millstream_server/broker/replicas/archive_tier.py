@@ -1,14 +1,11 @@
-"""What ``Reader`` needs from the archive. The package ``archived`` implements it."""
+"""The interface through which ``Reader`` reads the records that are not on the disk."""
 
 from typing import Protocol
 
-from millstream_server.archive.cache.block_cache import BlockCache
-from millstream_server.broker.replicas.lost_objects import Problems
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.aborted import AbortedIndex
-from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.run import Run
 
 
@@ -22,23 +19,8 @@ class TimeLookups(Protocol):
         """Return the first record with the largest timestamp, if that is at least ``low_ms``."""
 
 
-class CachedAccess(Protocol):
-    """The downloaded parts of the archive."""
-
-    cache: BlockCache
-
-    def is_deleted(self, key: LogKey, offset: int) -> bool:
-        """Return True if an archived offset has left the manifest."""
-
-
 class ArchiveTier(Protocol):
     """The records below the local starts of a broker's logs."""
-
-    problems: Problems
-
-    @property
-    def access(self) -> CachedAccess:
-        """The state that metrics and health report."""
 
     @property
     def lookups(self) -> TimeLookups:
@@ -48,7 +30,8 @@ class ArchiveTier(Protocol):
         """Drop all downloaded records."""
 
     def prepare(self, replica: Replica, offset: int) -> bool:
-        """See ``Reader.prepare``."""
+        """Return True if the records at an offset are downloaded, and otherwise begin to download
+        them. Raises ServiceError if that has just failed."""
 
     def read(
         self, log: Log, offset: int, bytes_max: int, end_offset: int

@@ -1,15 +1,14 @@
 """The state that all parts of a broker share. It does not depend on replicas."""
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.features.archive import ArchiveFeature
+from millstream_server.broker.features.backup import BackupFeature
+from millstream_server.broker.features.erasure import ErasureFeature
+from millstream_server.broker.features.sealing import SealingFeature
+from millstream_server.broker.features.search import SearchFeature
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
-from millstream_server.broker.replicas.archive_status import ArchiveProgress
-from millstream_server.broker.replicas.backup_status import BackupProgress
-from millstream_server.broker.replicas.lasting_backlog import LastingBacklog
-from millstream_server.broker.replicas.seal_backlog import SealBacklog
-from millstream_server.broker.replicas.sealed_jobs import SealedJobs
 from millstream_server.broker.resources.cold_reads import ColdReads
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.resources.conversions import Conversions
@@ -22,12 +21,9 @@ from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.writer import DirectoryWriter
 
-if TYPE_CHECKING:
-    from millstream_server.archive.binding import ArchiveBinding
-
 
 class BrokerContext:
-    """The configuration, cluster view, storage, threads and caches of one broker."""
+    """The configuration, cluster view, storage, threads, caches and features of one broker."""
 
     def __init__(
         self,
@@ -42,9 +38,11 @@ class BrokerContext:
         soon: Soon,
         reads: ReadPool,
         checks: Executor,
-        fills: SealedJobs,
-        rewrites: SealedJobs,
-        archive: "ArchiveBinding | None" = None,
+        archiving: ArchiveFeature,
+        backups: BackupFeature,
+        erasures: ErasureFeature,
+        sealing: SealingFeature,
+        search: SearchFeature,
     ) -> None:
         self.config = config
         self.node_id = node_id
@@ -57,14 +55,11 @@ class BrokerContext:
         self.reads = reads
         # A single thread that validates the payloads of compressed batches, in order.
         self.checks = checks
-        # The workers for sealed files: for reads, and at low priority for background jobs.
-        self.fills = fills
-        self.rewrites = rewrites
-        self.seal_backlog = SealBacklog(config.seal_ms)
-        self.lasting_backlog = LastingBacklog()
-        self.archive = archive
-        self.archiving = ArchiveProgress()
-        self.backups = BackupProgress()
+        self.archiving = archiving
+        self.backups = backups
+        self.erasures = erasures
+        self.sealing = sealing
+        self.search = search
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``

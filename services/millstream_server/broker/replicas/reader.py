@@ -8,8 +8,8 @@ does three things for them:
   it hides aborted batches from a gRPC client, and lists their transactions for a Kafka client.
 - It decides where a read runs. Recent records are read on the event loop, the newest from memory.
   Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
-  (``ColdReads``). A read of sealed records may also wait for a worker (``Filling``), and one below
-  the local start for the archive (``ArchiveTier``).
+  (``ColdReads``). A read of sealed records may also wait for a worker (``SpanFiller``), and one
+  below the local start for the archive (``ArchiveTier``).
 
 Followers use only the third part, because they read up to the log end offset.
 """
@@ -19,15 +19,16 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
-from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, cast
+from typing import Generic, TypeVar, TypeVarTuple, cast
 
 from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError
+from millstream_server.broker.replicas.archive_tier import ArchiveTier
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.filling import UNFINISHED, Filling, UnloadedError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.sealed_checks import verify_sealed
+from millstream_server.broker.replicas.span_filler import UNFINISHED, SpanFiller, UnloadedError
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.resources.runs import (
     first_append_ms,
@@ -48,9 +49,6 @@ from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
 from millstream_server.storage.segment.sealed_segment import SealedSegment
-
-if TYPE_CHECKING:
-    from millstream_server.broker.replicas.archive_tier import ArchiveTier
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
@@ -118,8 +116,8 @@ class Reader:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._filling = Filling(context)
-        # The broker sets this if it has an archive, or once the image has a restore source.
+        self._filler = SpanFiller(context)
+        # Set by the archive feature, if the broker has an archive or the image a restore source.
         self.archived: ArchiveTier | None = None
 
     # How far a client may read
@@ -207,9 +205,9 @@ class Reader:
         """Return the append time of the first record from ``offset`` on that is not aborted, or
         None if there is none nearby. Raises ServiceError, also while the archive is down, so that
         the lag of other partitions is not delayed."""
-        archive = self._context.archive
-        if archive is not None and archive.problem and not self.prepare(replica, offset):
-            raise replica.read_error(StorageError(str(archive.problem)))
+        problem = self._context.archiving.problem
+        if problem and not self.prepare(replica, offset):
+            raise replica.read_error(StorageError(str(problem)))
         return await self._look_up(replica, partial(self._next_append_ms, replica, offset))
 
     def _next_append_ms(self, replica: Replica, offset: int) -> int | None:
@@ -285,7 +283,7 @@ class Reader:
         segment = replica.log.segments.holding(offset)
         if isinstance(segment, SealedSegment) and offset >= replica.log.local_start_offset:
             try:
-                async for _ in verify_sealed(self._context.fills, replica.log, segment):
+                async for _ in verify_sealed(self._context.sealing.fills, replica.log, segment):
                     pass
             except StorageError as error:
                 raise replica.read_error(error) from None
@@ -299,7 +297,7 @@ class Reader:
             try:
                 return await run_job(self._context.reads, find)
             except UNFINISHED as error:
-                return await self._filling.finish(replica.log, find, error.fill)
+                return await self._filler.finish(replica.log, find, error.fill)
         except StorageError as error:
             raise replica.read_error(error) from None
 
@@ -371,7 +369,7 @@ class Reader:
             return read(log, offset, 1, end_offset)
         return run, index
 
-    def remote(self) -> "ArchiveTier":
+    def remote(self) -> ArchiveTier:
         """Return the records below the local starts. Raises StorageError. Any thread."""
         if self.archived is None:
             raise StorageError(
@@ -482,7 +480,7 @@ class Reader:
 
         def complete_or_fill(value: T | None, error: BaseException | None) -> None:
             if isinstance(error, UNFINISHED):
-                self._filling.finish_then(replica.log, job, error.fill, complete)
+                self._filler.finish_then(replica.log, job, error.fill, complete)
             else:
                 complete(value, error)
 

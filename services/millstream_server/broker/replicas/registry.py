@@ -1,12 +1,9 @@
 """All replicas on this broker."""
 
-from typing import Protocol
-
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica, service_error
-from millstream_server.erasure.offsets import Erasure
 from millstream_server.storage.model.errors import StorageError
 
 # The approximate time to open one waiting partition, and the longest retry delay that clients are
@@ -15,19 +12,9 @@ _OPENING_MS = 2
 _OPENING_MS_MAX = 2_000
 
 
-class ErasureReader(Protocol):
-    """Reads the offsets of erased records from the leader of ``__erasures``."""
-
-    async def read(self, after: int = 0) -> list[Erasure]:
-        """Return the image's erasures with numbers above ``after``. Raises ServiceError."""
-
-
 class Replicas:
     """Finds a replica, or raises an error that explains why this broker cannot serve it. All
     methods run on the event loop."""
-
-    #: Set while the broker is assembled.
-    erasures: ErasureReader
 
     def __init__(self, context: BrokerContext) -> None:
         self.context = context

@@ -2,8 +2,8 @@
 
 from collections.abc import AsyncIterator
 
-from millstream_server.broker.replicas.filling import run_with_retries
-from millstream_server.broker.replicas.sealed_jobs import SealedJobs
+from millstream_server.broker.features.sealing import SealedJobs
+from millstream_server.broker.replicas.span_filler import run_with_retries
 from millstream_server.sealing.format.jobs import Failed, Verified, VerifyJob
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_reader import check_job_failure

@@ -24,8 +24,8 @@ def archived_end(context: BrokerContext, replica: Replica) -> int:
 
 def evictable_end(context: BrokerContext, replica: Replica) -> int:
     """Return the offset below which this replica may evict its segments, or 0."""
-    log, archive = replica.log, context.archive
-    if not replica.settings.tiering or archive is None or not archive.allows_local_deletion:
+    log = replica.log
+    if not replica.settings.tiering or not context.archiving.allows_local_deletion:
         return 0
     pointer = context.cluster.image.archive.pointer(*log.key)
     if pointer is None or pointer.start_offset > log.start_offset or _is_stopped(context, replica):
@@ -35,7 +35,7 @@ def evictable_end(context: BrokerContext, replica: Replica) -> int:
 
 def evictable_bytes(context: BrokerContext, replica: Replica) -> int:
     """Return the disk space that this replica can free without losing a record."""
-    if context.archive is None or not context.archive.usable:
+    if not context.archiving.usable:
         return 0  # No segment can pass the check before its eviction.
     segments = replica.log.retention.segments_below(evictable_end(context, replica))
     return sum(segment.disk_bytes for segment in segments)

@@ -18,12 +18,15 @@ def is_in_isr(context: BrokerContext, replica: Replica) -> bool:
 
 def lasting_bytes(context: BrokerContext, replica: Replica) -> int | None:
     """Return how many unsealed bytes count in full towards the size limits, or None if all do."""
-    backlog, key = context.lasting_backlog, replica.log.key
+    backlog, key = context.sealing.lasting_backlog, replica.log.key
     if not (is_sealing(context, replica) or backlog.awaits_compaction(key)):
         return None
     if not is_in_isr(context, replica):
         return 0
-    if context.disk.free_bytes < context.disk.reserve_bytes and context.seal_backlog.stuck_reason:
+    if (
+        context.disk.free_bytes < context.disk.reserve_bytes
+        and context.sealing.backlog.stuck_reason
+    ):
         return None  # Only a deletion can free the space that sealing needs.
     return backlog.bytes_of(key)
 

@@ -2,7 +2,7 @@
 
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, Image
 from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
-from millstream_server.erasure.broker.context import ErasingContext
+from millstream_server.erasure.broker.context import ErasureContext
 
 _SCAN_S = 600.0
 
@@ -14,7 +14,7 @@ def alert_topics(image: Image) -> list[str]:
 
 
 async def find_alert_copies(
-    context: ErasingContext, request: pb.FindAlertCopiesRequest
+    context: ErasureContext, request: pb.FindAlertCopiesRequest
 ) -> pb.FindAlertCopiesResponse:
     """Return the copies in both topics. Raises ServiceError."""
     copies = pb.FindAlertCopiesResponse()
@@ -26,7 +26,7 @@ async def find_alert_copies(
     return copies
 
 
-async def store_note(context: ErasingContext, request: pb.FindAlertCopiesRequest) -> bool:
+async def store_note(context: ErasureContext, request: pb.FindAlertCopiesRequest) -> bool:
     """Ask the evaluator to store a note, and return True if it has. Raises ServiceError."""
     if ALERT_STATE_TOPIC not in alert_topics(context.image):
         return False

@@ -7,10 +7,10 @@ from millstream.v1 import erasure_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
 from millstream_server.erasure.broker.alert_copies import alert_topics, store_note
-from millstream_server.erasure.broker.context import ErasingContext
-from millstream_server.erasure.broker.follow_ups import FollowUps
-from millstream_server.erasure.broker.ledger import Ledger
-from millstream_server.erasure.broker.planning import Plan
+from millstream_server.erasure.broker.context import ErasureContext
+from millstream_server.erasure.broker.follow_ups import AlertFollowUps
+from millstream_server.erasure.broker.ledger import ErasureLedger
+from millstream_server.erasure.broker.planning import PlannedErasure
 from millstream_server.erasure.wire import record_count
 from millstream_server.runtime.rpc.callers import Caller
 
@@ -20,14 +20,16 @@ _PLAN_S = 1800.0
 _PROGRESS_S = 1.0
 
 
-class Plans:
+class PendingPlans:
     """Clients never supply offsets, so an erasure can name only records that existed."""
 
-    def __init__(self, context: ErasingContext, ledger: Ledger, follow_ups: FollowUps) -> None:
+    def __init__(
+        self, context: ErasureContext, ledger: ErasureLedger, follow_ups: AlertFollowUps
+    ) -> None:
         self._context = context
         self._ledger = ledger
         # By principal and plan id, oldest first.
-        self._plans: dict[tuple[str, bytes], Plan] = {}
+        self._plans: dict[tuple[str, bytes], PlannedErasure] = {}
         self._scans = asyncio.Semaphore(_SCANS_MAX)
         self._follow_ups = follow_ups
 
@@ -35,7 +37,7 @@ class Plans:
         self, request: pb.PlanErasureRequest, caller: Caller
     ) -> AsyncGenerator[pb.PlanErasureResponse, None]:
         """Serve `PlanErasure`."""
-        plan = Plan(self._context, self._ledger, request)
+        plan = PlannedErasure(self._context, self._ledger, request)
         scan = asyncio.create_task(self._scan(plan, caller))
         try:
             while not scan.done():
@@ -52,7 +54,7 @@ class Plans:
         plan.progress.plan.CopyFrom(plan.summary)
         yield plan.progress
 
-    async def _scan(self, plan: Plan, caller: Caller) -> None:
+    async def _scan(self, plan: PlannedErasure, caller: Caller) -> None:
         async with self._scans:
             await plan.scan(caller.access)
 
@@ -80,7 +82,7 @@ class Plans:
             self._follow_ups.begin(number, plan.wanted)
         return pb.EraseResponse(number=number)
 
-    async def _store_note(self, plan: Plan) -> bool:
+    async def _store_note(self, plan: PlannedErasure) -> bool:
         """Enable the follow-up to finish without the query. Return True if that needed a note."""
         note = broker_pb.AlertErasureNote(
             erasure_id=plan.summary.plan_id,

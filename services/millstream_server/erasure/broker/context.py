@@ -31,7 +31,7 @@ _FAILOVERS = frozenset(
 )
 
 
-class ErasingContext(Struct, frozen=True):
+class ErasureContext(Struct, frozen=True):
     """The calls are methods of ``BrokerErasureService``, and raise ServiceError."""
 
     replicas: Replicas

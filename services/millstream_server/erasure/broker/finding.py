@@ -13,10 +13,10 @@ from typing import NamedTuple
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.archive.broker.archiving.led_manifest import history_of
 from millstream_server.archive.broker.reading.listing import Listing
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.broker.rules.conflicts import contradiction
+from millstream_server.archive.broker.writing.led_manifest import history_of
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.manifest import Gap

@@ -19,8 +19,8 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
-from millstream_server.erasure.broker.context import ErasingContext
-from millstream_server.erasure.broker.ledger import Ledger
+from millstream_server.erasure.broker.context import ErasureContext
+from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.follow_ups import follow_up_id
 from millstream_server.erasure.rules.follow_ups import awaiting_follow_ups, may_be_served
 
@@ -30,10 +30,12 @@ _WATCH_S = 1.0
 _RETRY_S = 5.0
 
 
-class FollowUps:
+class AlertFollowUps:
     """A follow-up has a fixed id, so it begins only once if two brokers attempt it."""
 
-    def __init__(self, context: ErasingContext, ledger: Ledger, evaluation: Evaluation) -> None:
+    def __init__(
+        self, context: ErasureContext, ledger: ErasureLedger, evaluation: Evaluation
+    ) -> None:
         self._context = context
         self._ledger = ledger
         self._evaluation = evaluation

@@ -12,7 +12,7 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import begin_erasure, ensure_erasures_topic
-from millstream_server.erasure.broker.context import ErasingContext
+from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.offsets import Erasure
 from millstream_server.erasure.wire import decode_erasure
 
@@ -20,10 +20,10 @@ from millstream_server.erasure.wire import decode_erasure
 _DECODED_S = 60.0
 
 
-class Ledger:
+class ErasureLedger:
     """A record has no effect until the image refers to it. The methods raise ServiceError."""
 
-    def __init__(self, context: ErasingContext, log: LocalLog) -> None:
+    def __init__(self, context: ErasureContext, log: LocalLog) -> None:
         self._context = context
         self._broker = context.replicas.context
         self._log = log

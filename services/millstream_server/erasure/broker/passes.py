@@ -12,9 +12,9 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.cluster.backup_calls import report_erasure
-from millstream_server.erasure.broker.context import ErasingContext
-from millstream_server.erasure.broker.ledger import Ledger
-from millstream_server.erasure.broker.replica_wiper import Wiper
+from millstream_server.erasure.broker.context import ErasureContext
+from millstream_server.erasure.broker.ledger import ErasureLedger
+from millstream_server.erasure.broker.replica_wiper import ReplicaWiper
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets, PartitionId, set_aside_id
 from millstream_server.erasure.rules.passes import (
     PassProgress,
@@ -33,10 +33,10 @@ _FIRST_RETRY_MS = 200
 _RETRY_MS_MAX = 5_000
 
 
-class Passes:
+class PassRunner:
     """A failing partition delays neither the other partitions nor other erasures."""
 
-    def __init__(self, context: ErasingContext, ledger: Ledger, wiper: Wiper) -> None:
+    def __init__(self, context: ErasureContext, ledger: ErasureLedger, wiper: ReplicaWiper) -> None:
         self._context = context
         self._broker = context.replicas.context
         self._ledger = ledger
@@ -103,7 +103,7 @@ class Passes:
     async def _finish(self, erasure: metadata_pb.Erasure) -> None:
         await self._wipe_all(erasure)  # Leaders may have changed during the other erasures.
         broker, number, current = self._broker, erasure.number, self._passes[erasure.number]
-        # A former replica must reach the trash, where ``Wiper.finish`` finds it.
+        # A former replica must reach the trash, where ``ReplicaWiper.finish`` finds it.
         open_logs = [log.key for log in broker.directory.all_logs()]
         if has_former_replica(erasure, self._context.image, broker.node_id, open_logs):
             raise _waiting("a former replica is being deleted")

@@ -5,9 +5,10 @@ from collections.abc import AsyncIterator
 from millstream_metadata.image_codec import decode_image
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.set_aside import has_entries
+from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.broker.reading.listing import Listing
 from millstream_server.archive.broker.reading.reads import remote_reads
+from millstream_server.archive.broker.writing.set_aside import has_entries
 from millstream_server.archive.manifests.format import decode_page, ref_of
 from millstream_server.archive.manifests.names import PartitionFolder, root_of
 from millstream_server.archive.store.errors import StoreError
@@ -30,12 +31,10 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogC
     context, image = replicas.context, replicas.context.cluster.image
     if (commit := image.backups.commit) is None:
         return None
-    if context.archive is None:
+    if not context.archiving.is_configured:
         raise StorageError(f"node {context.node_id} has no archive.url to read the backup")
-    store, root = (
-        remote_reads(replicas).access.sources.store(context.archive.store.url),
-        root_of(image),
-    )
+    store = remote_reads(replicas).access.sources.store(context.archiving.url)
+    root = root_of(image)
     point = await store.wait(read_point(store.objects, root, ref_of(commit.point)))
     for topic in (topic for topic in point.topics if topic.topic_id == key.topic_id.hex()):
         for backup in (each for each in topic.partitions if each.partition == key.partition):
@@ -69,10 +68,11 @@ async def has_unscanned_backup(replicas: Replicas, replica: Replica) -> bool:
 async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[Listing]:
     """Yield the segments of each set-aside list of a partition. Raises StoreError and
     CorruptManifestError."""
-    archive, image = replicas.context.archive, replicas.context.cluster.image
-    if archive is None or image.archive.pointer(*key) is None:
+    archive = replicas.context.archiving
+    image = replicas.context.cluster.image
+    if not archive.is_configured or image.archive.pointer(*key) is None:
         return
-    store = remote_reads(replicas).access.sources.store(archive.store.url)
+    store = remote_reads(replicas).access.sources.store(archive.url)
     folder = PartitionFolder.of(image, *key)
     async for listed in store.objects.objects(folder.published_path):
         if has_entries(listed.key):
@@ -87,10 +87,11 @@ async def committed_point(broker: BrokerContext) -> Point | None:
     if (commit := image.backups.commit) is None:
         return None
     problem = f"broker {broker.node_id} cannot read the continuous backup, so nothing was erased"
-    if broker.archive is None:
+    archive = binding_of(broker)
+    if archive is None:
         raise ServiceError(Reason.INVALID_CONFIG, f"{problem}: set its archive.url")
     try:
-        return await read_point(broker.archive.store, root_of(image), ref_of(commit.point))
+        return await read_point(archive.store, root_of(image), ref_of(commit.point))
     except StoreError as error:
         raise ServiceError(Reason.UNAVAILABLE, f"{problem}: {error}", indeterminate=False) from None
 
@@ -99,9 +100,11 @@ async def unrecorded_backup_url(broker: BrokerContext) -> str:
     """Return the URL of a continuous backup that a rollback or a clone has left in the archive, or
     an empty string. Raises ServiceError."""
     image = broker.cluster.image
-    if broker.archive is None or not image.archive.archive_id:
+    archive = binding_of(broker)
+    if archive is None or not image.archive.archive_id:
         return ""
-    store, root = broker.archive.store, root_of(image)
+    store = archive.store
+    root = root_of(image)
     try:
         names = await published_names(store, root)
     except StoreError as error:

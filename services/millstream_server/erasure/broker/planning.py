@@ -9,8 +9,8 @@ from millstream_metadata.topics.topic_config import settings
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import broker_erasure_service_pb2 as broker_pb
 from millstream_server.erasure.broker.alert_copies import find_alert_copies
-from millstream_server.erasure.broker.context import ErasingContext
-from millstream_server.erasure.broker.ledger import Ledger
+from millstream_server.erasure.broker.context import ErasureContext
+from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.matches import check_run_count
 from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
 from millstream_server.erasure.rules.plans import (
@@ -30,11 +30,11 @@ _CONCURRENT_SCANS = 4
 _SCAN_S = 86_400.0
 
 
-class Plan:
+class PlannedErasure:
     """The query of an erasure and its matches. A plan exists only in one broker's memory."""
 
     def __init__(
-        self, context: ErasingContext, ledger: Ledger, wanted: pb.PlanErasureRequest
+        self, context: ErasureContext, ledger: ErasureLedger, wanted: pb.PlanErasureRequest
     ) -> None:
         """Raises ServiceError if the request is invalid."""
         self._context = context

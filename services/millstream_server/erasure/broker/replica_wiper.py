@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 from millstream_server.runtime.system.interfaces import Executor
-from millstream_server.sealing.broker.rewriting import Rewriting
+from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.storage.leftovers import remove_unused_files, set_aside_folders
 from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX
 from millstream_server.storage.log.log import Log
@@ -35,29 +35,29 @@ _POLL_S = 0.05
 _POLLS_MAX = 200
 
 
-class Restarts(Protocol):
+class RestartablePool(Protocol):
     """Worker processes that may have records in their memory."""
 
     def restart(self) -> None:
-        """See ``WorkerPool.restart``."""
+        """Replace the processes."""
 
 
-class Wiper:
+class ReplicaWiper:
     """The methods raise ServiceError, after which they can be retried."""
 
     def __init__(
         self,
         replicas: Replicas,
-        rewriting: Rewriting,
+        rewriter: SegmentRewriter,
         thread: Executor,
-        other_pools: Sequence[Restarts],
+        other_pools: Sequence[RestartablePool],
     ) -> None:
         self._replicas = replicas
         self._context = context = replicas.context
         self._directory = context.directory
-        self._rewriting = rewriting
+        self._rewriter = rewriter
         self._thread = thread
-        self._pools: Sequence[Restarts] = (context.fills, context.rewrites, *other_pools)
+        self._other_pools = other_pools
 
     async def wipe_replica(self, replica: Replica, erased: ErasedOffsets) -> bool:
         """Durably remove the erased records from a log's folder, and all records outside of the
@@ -67,7 +67,7 @@ class Wiper:
             log.check()
             offset, end_offset, generation = 0, log.end_offset, log.generation
             while offset < end_offset:
-                async with self._rewriting.turn:
+                async with self._rewriter.turn:
                     if log.generation != generation:
                         raise LogChangedError("the log was truncated during the erasure")
                     segment = await self._rolled_segment(log, offset, erased)
@@ -85,14 +85,14 @@ class Wiper:
         if (base < log.start_offset or erased.overlaps(base, log.end_offset)) and (
             segment is log.segments.active or log.recovery_point < segment.tail.next_offset
         ):
-            await self._rewriting.roll(log)
+            await self._rewriter.roll(log)
         segment = log.segments.holding(offset)
         return None if segment is log.segments.active else segment
 
     async def _wipe_segment(self, log: Log, segment: Segment, erased: ErasedOffsets) -> bool:
         context, generation = self._context, log.generation
         job = log.sealer.find_erased(segment, erased)
-        found = await context.rewrites.run(job) if job.erased else None
+        found = await context.sealing.rewrites.run(job) if job.erased else None
         plan = await run_job(
             self._thread,
             partial(
@@ -104,12 +104,12 @@ class Wiper:
                 context.clock.wall_ms(),
             ),
         )
-        if plan is not None and not await self._rewriting.rewrite_in_turn(log, plan):
+        if plan is not None and not await self._rewriter.rewrite_in_turn(log, plan):
             raise LogChangedError("a segment was replaced during the erasure")
         return plan is not None and bool(plan.erased)
 
     async def _remove_leftovers(self, log: Log) -> None:
-        async with self._rewriting.turn:
+        async with self._rewriter.turn:
             await run_job(self._thread, log.sealer.remove_abandoned_files)
             remove = partial(_remove_unused_files, log)
             pending = await run_on_writer(self._context.writer, log, remove)
@@ -138,10 +138,6 @@ class Wiper:
         context, log = self._context, replica.log
         if not (replica.settings.tiering or context.cluster.image.archive.pointer(*log.key)):
             return False
-        if context.archiving.erase is None:
-            raise ServiceError(
-                Reason.UNAVAILABLE, "the leader has no archive: set archive.url, and restart it"
-            )
         is_found = await context.archiving.erase(log.key, erased, only_set_aside)
         with _as_service_error(replica):
             await self._remove_leftovers(log)  # The downloaded segments have the records.
@@ -163,7 +159,10 @@ class Wiper:
             await self._drop_block_cache()
         directory.drop_caches()
         self._context.conversions.clear()
-        for pool in self._pools:
+        self._context.sealing.fills.restart()
+        self._context.sealing.rewrites.restart()
+        self._context.search.restart_workers()
+        for pool in self._other_pools:
             pool.restart()
 
     async def _drop_block_cache(self) -> None:

@@ -3,7 +3,7 @@
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_server.archive.store.old_versions import old_versions_advice
-from millstream_server.erasure.broker.context import ErasingContext
+from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.version_checks import VersionChecks
 from millstream_server.erasure.rules.status import numbers_of, statuses_of
 from millstream_server.runtime.rpc.access import TOPIC, Access
@@ -12,10 +12,10 @@ from millstream_server.runtime.rpc.access import TOPIC, Access
 _CHECKS_S = 10.0
 
 
-class Statuses:
+class StatusCollector:
     """An erasure is complete only when the archive's bucket has no old versions from it."""
 
-    def __init__(self, context: ErasingContext, checks: VersionChecks) -> None:
+    def __init__(self, context: ErasureContext, checks: VersionChecks) -> None:
         self._context = context
         self._checks = checks
 
@@ -39,10 +39,10 @@ class Statuses:
 
     def _apply_verdicts(self, image: Image, status: pb.ErasureStatus) -> None:
         verdicts = list(map(self._checks.verdicts.get, numbers_of(image, status.number)))
-        archive = self._context.replicas.context.archive
-        if archive is not None and any(verdicts):
-            status.old_versions_url = archive.store.url
-            _wait_for_bucket(status, old_versions_advice(archive.store.url))
+        archive = self._context.replicas.context.archiving
+        if archive.is_configured and any(verdicts):
+            status.old_versions_url = archive.url
+            _wait_for_bucket(status, old_versions_advice(archive.url))
         elif None in verdicts:
             problem = self._checks.problem
             _wait_for_bucket(status, f"cannot check the bucket for old versions yet: {problem}")

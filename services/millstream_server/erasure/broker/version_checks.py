@@ -3,6 +3,7 @@
 import asyncio
 from contextvars import Context
 
+from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
@@ -12,8 +13,9 @@ from millstream_server.broker.replicas.context import BrokerContext
 class VersionChecks:
     """A check continues after its caller has stopped waiting, because a listing can be long."""
 
-    def __init__(self, broker: BrokerContext) -> None:
+    def __init__(self, broker: BrokerContext, archive: ArchiveBinding | None) -> None:
         self._broker = broker
+        self._archive = archive
         self._started_ms = 0
         self.task: asyncio.Task[None] | None = None
         #: By the number of the erasure: True if old versions remain. False is final.
@@ -49,7 +51,7 @@ class VersionChecks:
     async def _check_all(self) -> None:
         """Check the newest erasures first, including those that finish meanwhile."""
         broker = self._broker
-        if broker.archive is None:
+        if self._archive is None:
             self.problem = f"broker {broker.node_id} has no archive.url"
             return
         checked: set[int] = set()
@@ -59,7 +61,7 @@ class VersionChecks:
             erasure = image.backups.erasures[number]
             try:
                 self.verdicts[number] = await old_versions_remain(
-                    broker.archive.store,
+                    self._archive.store,
                     witness_key(root_of(image), number, erasure.erasure_id),
                     topic_ids=erasure.topic_ids,
                 )

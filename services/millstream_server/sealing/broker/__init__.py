@@ -1,1 +1,1 @@
-"""Schedules the sealing, merging and trimming of a broker's logs."""
+"""A broker's part in sealing: it schedules the sealing, merging and trimming of the logs."""

@@ -16,7 +16,7 @@ _OLDEST_EVERY = 8
 _PERSISTENT_FAILURES = 3
 
 
-class Tail:
+class TailWatcher:
     """Watches the active segment of one log. Times are monotonic."""
 
     __slots__ = ("_base_offset", "_began_ms", "_grew_ms", "_size_bytes")

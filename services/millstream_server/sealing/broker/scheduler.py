@@ -20,12 +20,14 @@ from millstream_server.broker.replicas.unsealed import is_in_isr
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Executor
-from millstream_server.sealing.broker.rewriting import Rewriting
+from millstream_server.sealing.broker.backlog import SealBacklog
+from millstream_server.sealing.broker.lasting_backlog import LastingBacklog
+from millstream_server.sealing.broker.rewriter import SegmentRewriter
 from millstream_server.sealing.broker.rules import (
     QUIET_MS_PARTS,
     RewriteBackoffs,
     RewriteQueue,
-    Tail,
+    TailWatcher,
     free_bytes_min,
 )
 from millstream_server.storage.log.log_sealer import Backlog, SealPlan
@@ -49,7 +51,7 @@ _LOGS_PER_STEP = 250
 _NOT_TRIMMED = "deleted records are still on disk"
 
 
-class _Watched:
+class _WatchedReplica:
     """The scheduler's state of one replica."""
 
     __slots__ = (
@@ -65,7 +67,7 @@ class _Watched:
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
-        self.tail = Tail()
+        self.tail = TailWatcher()
         self.failures = RewriteBackoffs()
         # After a lack of disk space, the free space from which the failures are outdated.
         self.retry_free_bytes: int | None = None
@@ -78,22 +80,31 @@ class _Watched:
         self.idle_at: tuple[int, int] | None = None
 
 
-class Sealing:
+class SealingScheduler:
     """Schedules the rolls and rewrites. It runs on the event loop."""
 
-    def __init__(self, replicas: Replicas, thread: Executor) -> None:
+    def __init__(
+        self,
+        replicas: Replicas,
+        thread: Executor,
+        rewriter: SegmentRewriter,
+        backlog: SealBacklog,
+        lasting_backlog: LastingBacklog,
+    ) -> None:
         self._replicas = replicas
         self._context = replicas.context
         self._thread = thread
-        self.rewriting = Rewriting(replicas.context, thread)
+        self._rewriter = rewriter
+        self._backlog = backlog
+        self._lasting_backlog = lasting_backlog
         self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
-        self._watched: dict[LogKey, _Watched] = {}
+        self._watched: dict[LogKey, _WatchedReplica] = {}
         self._to_plan: dict[LogKey, None] = {}
         self._to_roll: dict[LogKey, None] = {}
         self._to_rewrite = RewriteQueue()
         self._found_work = asyncio.Event()
         # The logs of the latest pass, and the replicas that the current round has yet to check.
-        self._inspected: list[_Watched] = []
+        self._inspected: list[_WatchedReplica] = []
         self._round: list[Replica] = []
         self._rounds = 0
 
@@ -124,12 +135,12 @@ class Sealing:
                 failure = reason
             if not count % _LOGS_PER_STEP:
                 await asyncio.sleep(0)
-        self._context.lasting_backlog.update(in_sync, clock.monotonic_ms())
-        self._context.seal_backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
+        self._lasting_backlog.update(in_sync, clock.monotonic_ms())
+        self._backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
         if self._to_plan or self._to_roll:
             self._found_work.set()
 
-    def _due_for_inspection(self) -> list[_Watched]:
+    def _due_for_inspection(self) -> list[_WatchedReplica]:
         """Return the busy logs, and some of the others, which take turns."""
         by_key = self._replicas.by_key
         if not self._round:
@@ -144,18 +155,18 @@ class Sealing:
             if replica.settings.sealing or log.sealer.has_sealed:
                 watched = self._watched.get(log.key)
                 if watched is None or watched.replica is not replica:
-                    watched = self._watched[log.key] = _Watched(replica)
+                    watched = self._watched[log.key] = _WatchedReplica(replica)
                 has_changed = watched.idle_at != (log.start_offset, log.written_end_offset)
                 if has_changed or not number % turns:
                     due[watched] = None
         self._inspected = list(filter(self._is_current, due))
         return self._inspected
 
-    def _is_current(self, watched: _Watched) -> bool:
+    def _is_current(self, watched: _WatchedReplica) -> bool:
         log = watched.replica.log
         return log.failure is None and self._replicas.by_key.get(log.key) is watched.replica
 
-    def _inspect(self, watched: _Watched) -> tuple[int, int | None]:
+    def _inspect(self, watched: _WatchedReplica) -> tuple[int, int | None]:
         """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
         replica, log = watched.replica, watched.replica.log
         if watched.retry_free_bytes and self._context.disk.free_bytes >= watched.retry_free_bytes:
@@ -180,7 +191,7 @@ class Sealing:
         watched.idle_at = None if is_busy or watched.failures else offsets
         return unsealed_bytes, appended_ms
 
-    def _could_be_more_urgent(self, watched: _Watched) -> bool:
+    def _could_be_more_urgent(self, watched: _WatchedReplica) -> bool:
         """Return False if a new plan would not advance the log in the queue."""
         log = watched.replica.log
         queued = self._to_rewrite.kind_of(log.key)
@@ -188,7 +199,7 @@ class Sealing:
             return True
         return queued > RewriteKind.SEAL and log.sealer.backlog().rolled_bytes > 0
 
-    def _should_roll(self, watched: _Watched, backlog: Backlog) -> bool:
+    def _should_roll(self, watched: _WatchedReplica, backlog: Backlog) -> bool:
         """While rolled segments wait, the active one grows, so a backlog yields large files. But a
         roll also advances the recovery point, which may be all that they wait for."""
         config, now_ms = self._context.config, self._context.clock.monotonic_ms()
@@ -201,7 +212,7 @@ class Sealing:
             and not watched.failures.delays(RewriteKind.SEAL, now_ms)
         )
 
-    def _policy(self, watched: _Watched) -> SealPolicy:
+    def _policy(self, watched: _WatchedReplica) -> SealPolicy:
         """Leave out the rewrites that cannot run now, so that they do not hide the others."""
         config, disk = self._context.config, self._context.disk
         now_ms = self._context.clock.monotonic_ms()
@@ -237,7 +248,7 @@ class Sealing:
                 if self._to_rewrite:
                     await self._rewrite(self._to_rewrite.take())
 
-    def _find(self, key: LogKey) -> _Watched | None:
+    def _find(self, key: LogKey) -> _WatchedReplica | None:
         watched = self._watched.get(key)
         return watched if watched and self._is_current(watched) and watched.replica.online else None
 
@@ -249,7 +260,7 @@ class Sealing:
                 key, min(plan.kind, RewriteKind.SEAL) if has_backlog else plan.kind
             )
 
-    async def _plan(self, watched: _Watched) -> SealPlan | None:
+    async def _plan(self, watched: _WatchedReplica) -> SealPlan | None:
         """Return the rewrite of a log that may run now."""
         replica, clock = watched.replica, self._context.clock
         now_ms = clock.monotonic_ms()
@@ -269,16 +280,16 @@ class Sealing:
     async def _roll(self, key: LogKey) -> None:
         if watched := self._find(key):
             with self._reporting_failure(watched, RewriteKind.SEAL):
-                await self.rewriting.roll(watched.replica.log)
+                await self._rewriter.roll(watched.replica.log)
 
     async def _rewrite(self, key: LogKey) -> None:
         # The log may have changed while it waited, so it needs a new plan.
         if (watched := self._find(key)) and (plan := await self._plan(watched)):
             if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
                 now_ms = self._context.clock.monotonic_ms()
-                self._context.lasting_backlog.note_unsealing(key, now_ms)
+                self._lasting_backlog.note_unsealing(key, now_ms)
             with self._reporting_failure(watched, plan.kind):
-                if await self.rewriting.rewrite(watched.replica.log, plan):
+                if await self._rewriter.rewrite(watched.replica.log, plan):
                     self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
                     watched.failures.clear(plan.kind)
                     self._to_plan[key] = None
@@ -286,7 +297,7 @@ class Sealing:
                         self._context.directory.retention_due.add(key)
 
     @contextmanager
-    def _reporting_failure(self, watched: _Watched, kind: RewriteKind) -> Iterator[None]:
+    def _reporting_failure(self, watched: _WatchedReplica, kind: RewriteKind) -> Iterator[None]:
         try:
             yield
         except (LogGoneError, LogChangedError):
@@ -298,7 +309,7 @@ class Sealing:
             if isinstance(error, StorageError) and not isinstance(error, DiskFullError):
                 watched.replica.note_failure(error)
 
-    def _note_failure(self, watched: _Watched, kind: RewriteKind, error: Exception) -> None:
+    def _note_failure(self, watched: _WatchedReplica, kind: RewriteKind, error: Exception) -> None:
         context, state = self._context, watched.replica.state
         context.counters.seal_failures += 1
         cause = error.message if isinstance(error, ServiceError) else "see the broker's log"

@@ -129,7 +129,7 @@ async def test_a_publish_that_waited_for_its_leader_appends_nothing_after_the_st
     await until(lambda: replica.state.role is Role.IDLE)
     request = pb.PublishRequest(topic="logs", records=[pb.PublishRecord(value=b"late")])
     caller = Caller("", "ipv4:10.0.0.9:5")
-    publishing = asyncio.create_task(node.app._servicer._publishing.publish(request, caller))
+    publishing = asyncio.create_task(node.app._servicer._publish_handler.publish(request, caller))
     await asyncio.sleep(0)
     node.app.appender.close()  # before the broker becomes leader, or it might append at once
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)

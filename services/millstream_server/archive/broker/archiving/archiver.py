@@ -7,10 +7,10 @@ hangs. A partition has a task of its own only while it has work. Appends know no
 import asyncio
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.context import ArchiverContext
 from millstream_server.archive.broker.archiving.partition import PartitionArchiver
 from millstream_server.archive.broker.archiving.segment_eraser import abandoned_segments
-from millstream_server.archive.broker.archiving.set_aside import UNLISTED
+from millstream_server.archive.broker.state.context import ArchiverContext
+from millstream_server.archive.broker.writing.set_aside import UNLISTED
 from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.replica import Replica
@@ -29,12 +29,9 @@ class Archiver:
 
     def __init__(self, context: ArchiverContext) -> None:
         self._context = context
+        self.archive = context.archive
         self._partitions: dict[LogKey, PartitionArchiver] = {}
         self._tasks: dict[asyncio.Task[object], None] = {}
-        context.broker.archiving.resume = self.resume
-        context.broker.archiving.erase = self.erase
-        context.broker.archiving.set_aside_lists = self.set_aside_lists
-        context.broker.archiving.abandoned_objects = self.abandoned_objects
 
     async def run(self) -> None:
         """Inspect the partitions, and start their work, until the task is cancelled."""
@@ -65,7 +62,7 @@ class Archiver:
             for key, partition in self._partitions.items()
             if partition.manifest.is_led
         }
-        context.broker.archiving.partitions = statuses
+        context.progress.partitions = statuses
         context.suspects.keep_only(self._partitions.keys())
 
     def _partition_of(self, replica: Replica) -> PartitionArchiver | None:
@@ -89,7 +86,7 @@ class Archiver:
             result = await partition.resume()
         except (StoreError, CorruptManifestError, StorageError, OSError) as error:
             raise ServiceError(Reason.UNAVAILABLE, f"archiving cannot resume: {error}") from error
-        progress = self._context.broker.archiving
+        progress = self._context.progress
         progress.partitions = {**progress.partitions, key: partition.inspect()}
         return result
 

@@ -5,8 +5,8 @@ import asyncio
 import structlog
 
 from millstream_metadata.archive import DeletedTopic
-from millstream_server.archive.broker.archiving.context import ArchiverContext
 from millstream_server.archive.broker.rules.conflicts import foreign_heads
+from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.garbage import GracePeriods
 from millstream_server.archive.manifests.names import HEAD, PartitionFolder, root_of
 from millstream_server.cluster.archive_calls import forget_deleted_topics
@@ -15,7 +15,7 @@ from millstream_server.runtime.system.backoff import Backoff
 _log = structlog.get_logger()
 
 
-class DeletedTopics:
+class DeletedTopicRemover:
     """Hides a topic from SQL at once, and deletes its objects a grace period after the backup has
     released them. One broker does this, but it is harmless if two brokers do."""
 
@@ -51,7 +51,7 @@ class DeletedTopics:
                 ):
                     await self._try_to_remove(topic_id, topic)
             reasons = (retry.reason for retry in self._retries.values())
-            context.broker.archiving.cleanup_error = next(filter(None, reasons), "")
+            context.progress.cleanup_error = next(filter(None, reasons), "")
 
     def _own_tombstones(self) -> dict[bytes, DeletedTopic]:
         image = self._cluster.image

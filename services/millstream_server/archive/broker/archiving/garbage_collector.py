@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Set
 from itertools import chain
 
-from millstream_server.archive.broker.archiving.led_manifest import LedManifest
-from millstream_server.archive.broker.archiving.set_aside import pinned_names
+from millstream_server.archive.broker.writing.led_manifest import LedManifest
+from millstream_server.archive.broker.writing.set_aside import pinned_names
 from millstream_server.archive.garbage import GracePeriods, deletable, is_abandoned
 from millstream_server.archive.manifests.format import Head, PageRef
 from millstream_server.archive.manifests.names import HEAD
@@ -17,7 +17,7 @@ _DELAYS_PER_SWEEP = 24
 _INTERVALS_PER_SWEEP_MIN = 16
 
 
-class Collecting:
+class ArchiveGarbageCollector:
     """Deletes the objects that the published manifest lists as superseded. A *sweep* lists the
     partition's folder, to find the uploads that were never committed."""
 

@@ -8,22 +8,22 @@ from typing import NamedTuple
 import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.context import ArchiverContext
-from millstream_server.archive.broker.archiving.garbage_collector import Collecting
-from millstream_server.archive.broker.archiving.led_manifest import LedManifest
-from millstream_server.archive.broker.archiving.presences import DeletionsSuspendedError
-from millstream_server.archive.broker.archiving.repairing import Repairing
-from millstream_server.archive.broker.archiving.restoring import Restoring
-from millstream_server.archive.broker.archiving.resuming import resume
-from millstream_server.archive.broker.archiving.retention import Retention
-from millstream_server.archive.broker.archiving.salvaging import find_loss
-from millstream_server.archive.broker.archiving.segment_eraser import Erasing
-from millstream_server.archive.broker.archiving.trimming import Trimming
-from millstream_server.archive.broker.archiving.uploading import Uploading
+from millstream_server.archive.broker.archiving.garbage_collector import ArchiveGarbageCollector
+from millstream_server.archive.broker.archiving.history_uploader import HistoryUploader
+from millstream_server.archive.broker.archiving.retention import ArchiveRetention
+from millstream_server.archive.broker.archiving.segment_eraser import SegmentEraser
+from millstream_server.archive.broker.archiving.trimmer import ManifestTrimmer
+from millstream_server.archive.broker.archiving.uploader import SegmentUploader
+from millstream_server.archive.broker.repairs.repairer import SegmentRepairer
 from millstream_server.archive.broker.rules.conflicts import ConflictError
+from millstream_server.archive.broker.state.context import ArchiverContext
+from millstream_server.archive.broker.state.presences import DeletionsSuspendedError
+from millstream_server.archive.broker.writing.conflict_resolution import resume
+from millstream_server.archive.broker.writing.led_manifest import LedManifest
+from millstream_server.archive.broker.writing.salvage import find_loss
 from millstream_server.archive.manifests.format import CorruptManifestError
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.broker.replicas.archive_status import ArchiveStatus
+from millstream_server.broker.features.archive import ArchiveStatus
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.backoff import Backoff
@@ -57,11 +57,11 @@ class PartitionArchiver:
         self._conflict = ""
         # Unlike a conflict, a lost manifest lets the steps retry, because it may be restored.
         self._loss = ""
-        self._uploading = uploading = Uploading(manifest)
-        retention, trimming = Retention(manifest), Trimming(manifest)
-        self._erasing = Erasing(manifest)
-        collecting, restoring = Collecting(manifest), Restoring(manifest)
-        repairing = Repairing(manifest)
+        self._uploading = uploading = SegmentUploader(manifest)
+        retention, trimming = ArchiveRetention(manifest), ManifestTrimmer(manifest)
+        self._erasing = SegmentEraser(manifest)
+        collecting, restoring = ArchiveGarbageCollector(manifest), HistoryUploader(manifest)
+        repairing = SegmentRepairer(manifest)
         steps = (
             ("publishing", self._is_publishing_due, self._publish),
             ("restoring", restoring.is_due, restoring.run),
@@ -190,7 +190,9 @@ class PartitionArchiver:
                     raise ConflictError(self._conflict)
                 await self._publish()
                 self._uploading.forget_uploads()
-                if (trimming := Trimming(self.manifest)).is_due(self._context.clock.monotonic_ms()):
+                if (trimming := ManifestTrimmer(self.manifest)).is_due(
+                    self._context.clock.monotonic_ms()
+                ):
                     await trimming.run()
                 return await self._erasing.run(erased, only_set_aside)
             except ConflictError as error:

@@ -1,13 +1,13 @@
 """Applies retention.ms and retention.bytes to the archived part of a log."""
 
-from millstream_server.archive.broker.archiving.led_manifest import LedManifest
-from millstream_server.archive.broker.rules.expiry import Expiry
+from millstream_server.archive.broker.rules.expiry import SegmentExpiry
+from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.storage.model.config import LogConfig
 
 
-class Retention:
+class ArchiveRetention:
     """Raises the log start offset, which ``Trimming`` then applies to the manifest."""
 
     def __init__(self, manifest: LedManifest) -> None:
@@ -54,13 +54,13 @@ class Retention:
         if (
             oldest
             and oldest.base_offset == pointer.start_offset
-            and not Expiry(*limits).add(oldest)
+            and not SegmentExpiry(*limits).add(oldest)
         ):
             return 0
         manifests, folder = context.archive.manifests, manifest.folder
         head = await manifests.head(folder, pointer)
         self._oldest = await manifests.segment_at(folder, head, head.start_offset)
-        expiry = Expiry(*limits)
+        expiry = SegmentExpiry(*limits)
         async for segment in manifest.segments(head):
             if not expiry.add(segment):
                 break

@@ -5,9 +5,9 @@ from functools import partial
 from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.led_manifest import LedManifest
-from millstream_server.archive.broker.archiving.set_aside import pinned_names, set_aside_pages
-from millstream_server.archive.broker.archiving.transfers import Transfers
+from millstream_server.archive.broker.writing.led_manifest import LedManifest
+from millstream_server.archive.broker.writing.set_aside import pinned_names, set_aside_pages
+from millstream_server.archive.broker.writing.transfers import SegmentTransfers
 from millstream_server.archive.garbage import deletable, is_abandoned
 from millstream_server.archive.manifests.changes import Change
 from millstream_server.archive.manifests.format import ArchivedSegment, Head, encode
@@ -15,7 +15,7 @@ from millstream_server.archive.manifests.names import BACKUP, INDEX, OUTLINE, PA
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 
 
-class Erasing:
+class SegmentEraser:
     """No other step of the partition may run meanwhile, or have uploads that await a commit."""
 
     def __init__(self, manifest: LedManifest) -> None:
@@ -74,7 +74,9 @@ class Erasing:
         manifest = self._manifest
         is_known = segment.parquet.name in clean
         if not is_known and erased.overlaps(segment.base_offset, segment.end_offset):
-            segment = await Transfers(manifest).erase(segment, erased, manifest.new_stem(head))
+            segment = await SegmentTransfers(manifest).erase(
+                segment, erased, manifest.new_stem(head)
+            )
             clean.add(segment.parquet.name)
         return segment
 

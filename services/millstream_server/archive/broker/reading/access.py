@@ -6,7 +6,8 @@ from contextlib import suppress
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.reading.listing import Listing, not_archived
-from millstream_server.archive.broker.reading.sources import Sources
+from millstream_server.archive.broker.reading.lost_objects import LostObject, LostObjectTracker
+from millstream_server.archive.broker.reading.sources import RestoreSources
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
 from millstream_server.archive.cache.block_cache import BlockCache, Lease
 from millstream_server.archive.cache.folder import CacheFolder
@@ -14,7 +15,7 @@ from millstream_server.archive.manifests.format import ObjectRef, Span
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, Cause, StoreError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.lost_objects import LostObject, LostObjectError, Problems
+from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.sealing.format.cached import RemoteFile
@@ -31,7 +32,7 @@ class ArchiveAccess:
         self,
         context: BrokerContext,
         archive: ArchiveBinding | None,
-        sources: Sources,
+        sources: RestoreSources,
         folder: CacheFolder,
     ) -> None:
         self._context = context
@@ -43,7 +44,7 @@ class ArchiveAccess:
             )
         self.sources = sources
         self.cache = BlockCache(folder, self.cache_limit_bytes)
-        self.problems = Problems(context)
+        self.problems = LostObjectTracker(context)
         # The partition and the base offset of each cached object.
         self._origins: dict[str, tuple[LogKey, int]] = {}
 

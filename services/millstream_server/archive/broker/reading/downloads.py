@@ -32,13 +32,13 @@ _READY_S = 600
 _FAILED_S = 0.5
 
 
-class _Ready(Struct, frozen=True):
+class _ReadyPiece(Struct, frozen=True):
     segment: OpenSegment
     piece: Piece
     since_s: float
 
 
-class Downloads:
+class PieceDownloader:
     """The pieces that are about to be read. A ready piece may have left the cache again, in which
     case its read waits for another download."""
 
@@ -48,7 +48,7 @@ class Downloads:
         self._context = context
         self._access = access
         self._segments = segments
-        self._ready: dict[LogKey, list[_Ready]] = {}
+        self._ready: dict[LogKey, list[_ReadyPiece]] = {}
         # The offsets that are being downloaded, each with the replica whose readers wait for it.
         self._pending: dict[tuple[LogKey, int], Replica | None] = {}
         self._failures: dict[tuple[LogKey, int], Exception] = {}
@@ -151,7 +151,7 @@ class Downloads:
         piece = segment.pieces_from(offset)[0]
         await self._segments.download(segment, piece)
         ready = self._ready.setdefault(log.key, [])
-        ready.append(_Ready(segment, piece, self._context.loop_time()))
+        ready.append(_ReadyPiece(segment, piece, self._context.loop_time()))
         del ready[:-_READY_PER_LOG_MAX]
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:

@@ -9,15 +9,15 @@ from operator import attrgetter
 
 from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.reading.access import ArchiveAccess
-from millstream_server.archive.broker.reading.downloads import Downloads
+from millstream_server.archive.broker.reading.downloads import PieceDownloader
 from millstream_server.archive.broker.reading.frames import beginning_at
 from millstream_server.archive.broker.reading.lookups import ArchivedLookups
 from millstream_server.archive.broker.reading.segments import ArchivedSegments, OpenSegment
-from millstream_server.archive.broker.reading.sources import Sources
+from millstream_server.archive.broker.reading.sources import RestoreSources
 from millstream_server.archive.cache.folder import CACHE_FOLDER, CacheFolder
-from millstream_server.broker.replicas.filling import ArchivedFill, UnloadedError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.span_filler import ArchivedFill, UnloadedError
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.resources.runs import measure
 from millstream_server.runtime.system.interfaces import Executor, Files
@@ -49,11 +49,11 @@ class ArchivedReads:
         self._archive = archive
         self._spans = context.directory.filled
         folder = CacheFolder(files, f"{context.directory.path}/{CACHE_FOLDER}", thread)
-        sources = Sources(context, replicas.by_key, replicas.erasures.read)
+        sources = RestoreSources(context, replicas.by_key, archive)
         self.access = ArchiveAccess(context, archive, sources, folder)
         self.problems = self.access.problems
         self.segments = ArchivedSegments(context, self.access, files)
-        self._downloads = Downloads(context, self.access, self.segments)
+        self._downloads = PieceDownloader(context, self.access, self.segments)
         self.lookups = ArchivedLookups(context, self.access, self.segments)
 
     async def run(self) -> None:

@@ -17,7 +17,7 @@ from millstream_server.archive.manifests.format import ArchivedSegment, CorruptM
 from millstream_server.backup.format.chunks import decode_chunk
 from millstream_server.backup.format.manifest import Chunk, Entry, Gap
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.filling import run_with_retries
+from millstream_server.broker.replicas.span_filler import run_with_retries
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.cached import (
@@ -200,7 +200,7 @@ class ArchivedSegments:
             while True:
                 await listing.store.wait(lease.load(missing))
                 job = job_for(lease.view(outline.file), lease.view(parquet.file))
-                match result := await run_with_retries(self._context.fills, job):
+                match result := await run_with_retries(self._context.sealing.fills, job):
                     case NotCached():
                         missing = [result.missing, *needed]
                     case Failed(kind=FailureKind.CORRUPT):

@@ -4,12 +4,13 @@ The original cluster may still be running, and then deletes the objects that its
 no longer needs. That point serves as a replacement wherever it has the same records.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
+from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.reading.listing import Listing, not_archived
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
 from millstream_server.archive.loader import ManifestLoader, between
@@ -22,7 +23,7 @@ from millstream_server.backup.format.manifest import Gap, Manifest, decode_manif
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.erasure.offsets import ErasedOffsets, Erasure, erased_in
+from millstream_server.erasure.offsets import ErasedOffsets, erased_in
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import StorageError
@@ -93,18 +94,18 @@ class OpenSource:
         return None
 
 
-class Sources:
+class RestoreSources:
     """The restore sources of one broker. Call its methods on the event loop."""
 
     def __init__(
         self,
         context: BrokerContext,
         replicas: Mapping[tuple[bytes, int], Replica],
-        erasures_after: Callable[[int], Awaitable[Sequence[Erasure]]],
+        archive: ArchiveBinding | None,
     ) -> None:
         self._replicas = replicas
         self._context = context
-        self._erasures_after = erasures_after
+        self._archive = archive
         self._stores: dict[str, WatchedStore] = {}
         self._opened: list[ObjectStore] = []
         self._sources: dict[LogKey, OpenSource] = {}
@@ -112,7 +113,8 @@ class Sources:
     def store(self, url: str) -> WatchedStore:
         """Return the store of a backup. Raises StoreError."""
         if url not in self._stores:
-            archive, config = self._context.archive, self._context.config.archive
+            archive = self._archive
+            config = self._context.config.archive
             if archive is not None and archive.store.url == url.rstrip("/"):
                 store = archive.store
             else:
@@ -193,7 +195,7 @@ class Sources:
         ):
             return ErasedOffsets()
         try:
-            erasures = await self._erasures_after(after)
+            erasures = await self._context.erasures.read(after)
         except ServiceError as error:
             raise StorageError(f"the erased offsets cannot be read: {error.message}") from None
         return erased_in(erasures, source.source_topic_id, source.partition)

@@ -14,7 +14,7 @@ class Presence(Struct, frozen=True):
     address: str = "an unknown address"
 
 
-class _Watched(Struct):
+class _WatchedPresence(Struct):
     presence: Presence
     changed_ms: int
     is_suspect: bool
@@ -22,7 +22,7 @@ class _Watched(Struct):
     is_copy: bool = False
 
 
-class Copies:
+class ClusterCopyDetector:
     """Follows the presences that belong to no live broker of this cluster.
 
     Its time advances only with observations, because no copy can show itself during an outage.
@@ -31,7 +31,7 @@ class Copies:
     def __init__(self, grace_ms: int) -> None:
         self._grace_ms = grace_ms
         self._now_ms = 0
-        self._watched: dict[str, _Watched] = {}
+        self._watched: dict[str, _WatchedPresence] = {}
         # The processes that were seen live in this cluster. Their presences are harmless unless
         # they change, so a broker that keeps crashing does not suspend the others' deletions.
         self.members: set[str] = set()
@@ -48,12 +48,12 @@ class Copies:
             watched = old = before.get(name)
             if watched is None or watched.presence != presence:
                 is_suspect = old is not None or name not in self.members
-                watched = _Watched(presence, self._now_ms, is_suspect, name in registered)
+                watched = _WatchedPresence(presence, self._now_ms, is_suspect, name in registered)
                 watched.is_copy = not (old is None or old.is_registered or watched.is_registered)
                 self.sightings += is_suspect
             self._watched[name] = watched
 
-    def _is_stale(self, watched: _Watched) -> bool:
+    def _is_stale(self, watched: _WatchedPresence) -> bool:
         return self._now_ms - watched.changed_ms >= max(self._grace_ms, watched.presence.grace_ms)
 
     @property

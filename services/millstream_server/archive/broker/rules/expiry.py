@@ -5,7 +5,7 @@ from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.retention import last_append_ms
 
 
-class Expiry:
+class SegmentExpiry:
     """Receives a partition's archived segments, the oldest first, and deletes by the same rules as
     on the disk. ``total_bytes`` counts each record of the log once. ``now_ms`` is wall-clock time.
     """

@@ -3,7 +3,7 @@
 _MARKS_MAX = 64
 
 
-class Arrivals:
+class ArrivalTimes:
     """Remembers when a growing end offset passed the records that are not archived yet."""
 
     __slots__ = ("_marks",)

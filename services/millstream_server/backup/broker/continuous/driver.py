@@ -9,18 +9,22 @@ from millstream.v1.monitoring_service_pb2 import RestorableTopic
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
-from millstream_server.archive.broker.archiving.context import ArchiverContext
-from millstream_server.archive.broker.archiving.presences import DeletionsSuspendedError
+from millstream_server.archive.broker.state.context import ArchiverContext
+from millstream_server.archive.broker.state.presences import DeletionsSuspendedError
 from millstream_server.backup.broker.continuous.failures import reason_of
-from millstream_server.backup.broker.continuous.garbage_collector import Collector, purge
-from millstream_server.backup.broker.continuous.leaders import Leaders
+from millstream_server.backup.broker.continuous.garbage_collector import (
+    BackupGarbageCollector,
+    purge,
+)
+from millstream_server.backup.broker.continuous.leader_calls import LeaderCalls
 from millstream_server.backup.broker.continuous.next_point import NextPoint
 from millstream_server.backup.broker.continuous.published import (
     check_new_start,
     ensure_published,
     explain_lost_point,
 )
-from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.monitoring.progress import BackupProgress
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.purging import erasures_to_purge
 from millstream_server.backup.broker.rules.schedule import RoundSchedule
 from millstream_server.backup.defects import defect_problem, first_defect
@@ -34,18 +38,19 @@ _log = structlog.get_logger()
 _RETRY_MS = 250
 
 
-class Driver:
+class BackupDriver:
     """Runs on every broker with an archive, but acts only on the one that maintains the archive.
     If two brokers act at once, the commit of one fails."""
 
-    def __init__(self, context: ArchiverContext, cuts: Cuts, leaders: Leaders) -> None:
+    def __init__(
+        self, context: ArchiverContext, cuts: Cuts, leaders: LeaderCalls, progress: BackupProgress
+    ) -> None:
         self._context = context
         self._cluster = context.broker.cluster
         self._clock = context.clock
         self._cuts = cuts
         self._leaders = leaders
-        self._progress = context.broker.backups
-        self._progress.run_now = self.run_now
+        self._progress = progress
         self._interval_ms = context.config.backup_interval_ms
         # The callers that wait for the next round, each for its failure or None.
         self._requests: list[asyncio.Future[ServiceError | None]] = []
@@ -198,7 +203,7 @@ class Driver:
             self._skipped = f"the last round skipped {count}, such as {topic}:{number}: {problem}"
         self._defect = await self._describe_defect(await self._publish())
 
-    async def _describe_defect(self, published: Published) -> str:
+    async def _describe_defect(self, published: PublishedPoint) -> str:
         """A round does not read the objects that it keeps, so its success does not clear them."""
         context = self._context
         suspected = context.suspects.backup_keys
@@ -207,7 +212,7 @@ class Driver:
         defect = await first_defect(context.pins.loader, published.root, published.point, suspected)
         return defect_problem(defect, context.archive.store.url) if defect else ""
 
-    async def _publish(self) -> Published:
+    async def _publish(self) -> PublishedPoint:
         published = await ensure_published(self._context)
         self._published = published.image.backups.commit
         self._lost_point = explain_lost_point(self._context, published) if published.is_lost else ""
@@ -230,7 +235,7 @@ class Driver:
             await report_backup_erased(self._cluster, applied[-1].number)
 
     async def _collect(self) -> None:
-        collector = Collector(self._context)
+        collector = BackupGarbageCollector(self._context)
         while True:
             await asyncio.sleep(self._context.interval_ms / 1000)
             # A failing round reports the cause that would also fail the scan.

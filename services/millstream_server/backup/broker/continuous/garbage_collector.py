@@ -4,14 +4,14 @@ left to their leaders. The functions raise StoreError and ServiceError."""
 from collections.abc import Iterable, Sequence
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.context import ArchiverContext
+from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.garbage import GracePeriods
 from millstream_server.archive.manifests.names import topic_folder
 from millstream_server.backup.broker.continuous.published import (
     ensure_published,
     explain_lost_point,
 )
-from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.purging import is_purgeable
 from millstream_server.backup.format.names import (
     POINT,
@@ -28,7 +28,7 @@ from millstream_server.backup.garbage import (
 _INTERVALS_PER_SCAN_MIN = 16
 
 
-class Collector:
+class BackupGarbageCollector:
     """Lists the backup once per grace period, and deletes what two such scans found unused."""
 
     def __init__(self, context: ArchiverContext) -> None:
@@ -91,7 +91,7 @@ async def purge(context: ArchiverContext, topic_ids: Iterable[bytes]) -> None:
 
 
 async def _unused_keys(
-    context: ArchiverContext, published: Published, topic_id: bytes
+    context: ArchiverContext, published: PublishedPoint, topic_id: bytes
 ) -> list[str]:
     if any(folder.topic_id == topic_id for folder, _ in context.pins.sources()):
         raise ServiceError(Reason.UNAVAILABLE, "an erasure waits for the restore of a topic")

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.continuous_backup_service_pb2 import CopyPartitionsRequest
-from millstream_server.archive.broker.archiving.context import ArchiverContext
-from millstream_server.backup.broker.continuous.leaders import Leaders, Results
+from millstream_server.archive.broker.state.context import ArchiverContext
+from millstream_server.backup.broker.continuous.leader_calls import CopyResults, LeaderCalls
 from millstream_server.backup.broker.continuous.published import ensure_published
 from millstream_server.backup.broker.rules.commits import (
-    Published,
+    PublishedPoint,
     changed_keys,
     commit_of,
     erasure_obstacle,
@@ -41,7 +41,7 @@ class NextPoint:
     """
 
     def __init__(
-        self, context: ArchiverContext, cuts: Cuts, leaders: Leaders, previous: Published
+        self, context: ArchiverContext, cuts: Cuts, leaders: LeaderCalls, previous: PublishedPoint
     ) -> None:
         self._context = context
         self._cluster = context.broker.cluster
@@ -63,7 +63,7 @@ class NextPoint:
         # The leader epoch at the start of each partition's last successful copy.
         self._epochs: dict[LogKey, int | None] = {}
 
-    def follows(self, published: Published) -> bool:
+    def follows(self, published: PublishedPoint) -> bool:
         """Return True if this is the successor of a point."""
         return self._previous.has_same_point(published)
 
@@ -90,7 +90,7 @@ class NextPoint:
                 return result
         raise ServiceError(Reason.UNAVAILABLE, "the leaders of tiered partitions keep changing")
 
-    async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> Results:
+    async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> CopyResults:
         image = self._cluster.image
         if (commit := image.backups.commit) and commit.sequence > self._previous.sequence:
             raise _SupersededError

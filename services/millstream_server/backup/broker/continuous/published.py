@@ -1,23 +1,23 @@
 """Keeps the published points in agreement with the metadata."""
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.broker.archiving.context import ArchiverContext
+from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import root_of
-from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.divergence import unrecorded_names
 from millstream_server.backup.format.names import points_folder
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.points import publish_point, published_names
 
 
-async def ensure_published(context: ArchiverContext) -> Published:
+async def ensure_published(context: ArchiverContext) -> PublishedPoint:
     """Publish the committed point, unless its driver has done so. Raises StoreError, and
     ServiceError if the archive has a newer point, which may be the only copy of its records."""
     cluster, store = context.broker.cluster, context.archive.store
     await context.archive.confirm()
     names = await published_names(store, root_of(cluster.image))
-    current = Published(await cluster.read_barrier(), None)
+    current = PublishedPoint(await cluster.read_barrier(), None)
     commit = current.image.backups.commit
     own = commit.point.name if commit else ""
     if unrecorded_names(names, own, current.sequence):
@@ -34,7 +34,7 @@ async def ensure_published(context: ArchiverContext) -> Published:
     return current._replace(point=point)
 
 
-async def check_new_start(context: ArchiverContext, lost: Published) -> None:
+async def check_new_start(context: ArchiverContext, lost: PublishedPoint) -> None:
     """Raise ServiceError if objects of a lost point remain, because its successor would turn them
     into garbage. Also raises StoreError."""
     async for listed in context.archive.store.objects(f"{lost.root}/data"):
@@ -42,7 +42,7 @@ async def check_new_start(context: ArchiverContext, lost: Published) -> None:
             raise ServiceError(Reason.VERSION_CONFLICT, explain_lost_point(context, lost))
 
 
-def explain_lost_point(context: ArchiverContext, lost: Published) -> str:
+def explain_lost_point(context: ArchiverContext, lost: PublishedPoint) -> str:
     """Return the problem of a backup whose committed point is lost, and the next steps."""
     commit = lost.image.backups.commit
     assert commit is not None

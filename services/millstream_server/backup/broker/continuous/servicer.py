@@ -5,14 +5,15 @@ from typing import TYPE_CHECKING
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.backup.broker.cuts.servicer import BackupServicer
+from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
 
 if TYPE_CHECKING:
-    from millstream_server.archive.broker.archiving.context import ArchiverContext
-    from millstream_server.backup.broker.continuous.driver import Driver
+    from millstream_server.archive.broker.state.context import ArchiverContext
+    from millstream_server.backup.broker.continuous.driver import BackupDriver
 
 
 class ContinuousBackupServicer:
@@ -24,15 +25,15 @@ class ContinuousBackupServicer:
         self._peers = peers
         self._is_attached = False
 
-    def attach(self, context: "ArchiverContext") -> "Driver":
+    def attach(self, context: "ArchiverContext", progress: BackupProgress) -> "BackupDriver":
         """Return the driver, which the caller must run."""
-        from millstream_server.backup.broker.continuous.copying import Copying
-        from millstream_server.backup.broker.continuous.driver import Driver
-        from millstream_server.backup.broker.continuous.leaders import Leaders
+        from millstream_server.backup.broker.continuous.driver import BackupDriver
+        from millstream_server.backup.broker.continuous.leader_calls import LeaderCalls
+        from millstream_server.backup.broker.continuous.partition_copier import PartitionCopier
 
-        self._copying = Copying(context, self._cuts.captures)
-        leaders = Leaders(context.broker, self._peers, self._copying)
-        self._driver = Driver(context, self._cuts.cutter, leaders)
+        self._copier = PartitionCopier(context, self._cuts.captures)
+        leaders = LeaderCalls(context.broker, self._peers, self._copier)
+        self._driver = BackupDriver(context, self._cuts.cutter, leaders, progress)
         self._is_attached = True
         return self._driver
 
@@ -41,7 +42,7 @@ class ContinuousBackupServicer:
     ) -> pb.CopyPartitionsResponse:
         """Copy partitions that this broker leads."""
         self._check_attached()
-        return await self._copying.copy(request)
+        return await self._copier.copy(request)
 
     async def run_round(
         self, request: pb.RunBackupRoundRequest, caller: Caller

@@ -209,7 +209,7 @@ class CapturedLog:
             describe = partial(upload.open, log.directory.files, segment.sealed_paths)
             entry = await run_job(context.reads, describe)
         # In the worker that seals, each step would wait for a whole rewrite.
-        async for _ in verify_sealed(context.fills, log, segment):
+        async for _ in verify_sealed(context.sealing.fills, log, segment):
             pass
         return entry if segment in log.segments.all and not segment.needs_refresh else None
 

@@ -14,7 +14,7 @@ _CUTS_MAX = 16
 _LOGS_PER_ITERATION = 100
 
 
-class Captures:
+class LogCaptures:
     """Keeps each cut's logs until the cut is released or expires."""
 
     def __init__(self, replicas: Replicas) -> None:

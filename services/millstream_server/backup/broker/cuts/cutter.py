@@ -30,7 +30,7 @@ _HOLD_MS = 3_000
 _Captured = dict[LogKey, CutPartition]
 
 
-class Cutter:
+class ClusterCutter:
     """Implements ``Cuts``."""
 
     def __init__(

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.binding import ArchiveBinding
+from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import StoreError
@@ -75,8 +76,10 @@ class EvictedSegments:
 
     @contextmanager
     def _archive(self) -> Iterator[tuple[ArchiveBinding, PartitionFolder]]:
-        context, key = self._context, self._log.key
-        if context.archive is None:
+        context = self._context
+        key = self._log.key
+        archive = binding_of(context)
+        if archive is None:
             raise ServiceError(
                 Reason.INVALID_CONFIG,
                 f"the records are archived, but node {context.node_id} has no archive.url",
@@ -84,6 +87,6 @@ class EvictedSegments:
         if key.topic_id not in context.cluster.image.topics:
             raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted during the backup")
         try:
-            yield context.archive, PartitionFolder.of(context.cluster.image, *key)
+            yield archive, PartitionFolder.of(context.cluster.image, *key)
         except StoreError as error:
             raise ServiceError(Reason.STORAGE_ERROR, f"{error}; {error.action}") from None

@@ -43,7 +43,7 @@ async def begin(
 async def _back_up_to_archive(
     context: BrokerContext, request: pb.BeginBackupRequest
 ) -> pb.BeginBackupResponse:
-    if context.archive is None or context.backups.run_now is None:
+    if not context.archiving.is_configured:
         raise ServiceError(
             Reason.INVALID_REQUEST,
             f"broker {context.node_id} has no archive.url, so the backup needs a URL, as in "
@@ -54,7 +54,7 @@ async def _back_up_to_archive(
     image = await context.cluster.read_barrier()
     commit = image.backups.commit or BackupCommit()
     return pb.BeginBackupResponse(
-        url=context.archive.store.url,
+        url=context.archiving.url,
         root=root_of(image),
         is_continuous=True,
         retention_ms=context.config.archive.backup_retention_ms,

@@ -21,8 +21,8 @@ from millstream_server.storage.model.log_key import LogKey
 
 if TYPE_CHECKING:
     from millstream_server.backup.broker.cuts.captured_log import CapturedLog
-    from millstream_server.backup.broker.cuts.captures import Captures
-    from millstream_server.backup.broker.cuts.cutter import Cutter
+    from millstream_server.backup.broker.cuts.captures import LogCaptures
+    from millstream_server.backup.broker.cuts.cutter import ClusterCutter
 
 
 class BackupServicer:
@@ -46,18 +46,18 @@ class BackupServicer:
         table.add(CAPTURE_SERVICE, self)
 
     @cached_property
-    def captures(self) -> "Captures":
+    def captures(self) -> "LogCaptures":
         """The captured logs of this broker."""
-        from millstream_server.backup.broker.cuts.captures import Captures
+        from millstream_server.backup.broker.cuts.captures import LogCaptures
 
-        return Captures(self._replicas)
+        return LogCaptures(self._replicas)
 
     @cached_property
-    def cutter(self) -> "Cutter":
+    def cutter(self) -> "ClusterCutter":
         """Takes cuts of the cluster."""
-        from millstream_server.backup.broker.cuts.cutter import Cutter
+        from millstream_server.backup.broker.cuts.cutter import ClusterCutter
 
-        return Cutter(self._replicas.context, self._peers, self._coordinators, self._random)
+        return ClusterCutter(self._replicas.context, self._peers, self._coordinators, self._random)
 
     async def begin(self, request: pb.BeginBackupRequest, caller: Caller) -> pb.BeginBackupResponse:
         """Begin a backup. Only a valid URL is audited, because another may contain a secret."""

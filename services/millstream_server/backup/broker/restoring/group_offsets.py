@@ -16,7 +16,7 @@ from millstream_server.storage.batches.compacted_batches import rows_of
 _RECORDS_PER_BATCH = 32
 
 
-class GroupOffsets:
+class RestoredGroupOffsets:
     """Every replica builds the same batches, because they depend only on the arguments."""
 
     def __init__(self, end_offsets: Mapping[bytes, Sequence[int]], time_ms: int) -> None:

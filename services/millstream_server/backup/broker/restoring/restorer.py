@@ -15,8 +15,8 @@ import structlog
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.broker.restoring.history import History
-from millstream_server.backup.broker.restoring.seeder import Seeder
+from millstream_server.backup.broker.restoring.history_copier import HistoryCopier
+from millstream_server.backup.broker.restoring.seeder import LogSeeder
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import report_restores
@@ -37,7 +37,7 @@ _PROGRESS_MS = 3_000
 _EXPECTED = (ServiceError, StorageError, StoreError, OSError)
 
 
-class Restorer:
+class ReplicaRestorer:
     """Runs a task for each replica that has a restore source, and one that reports for all."""
 
     def __init__(
@@ -132,7 +132,7 @@ class Restorer:
             return False
         if key not in self._errors and any(other not in self._errors for other in self._unseeded):
             return False  # Partitions that are still offline come first.
-        history = History(self._replicas, replica, source, self._offload)
+        history = HistoryCopier(self._replicas, replica, source, self._offload)
         async with self._copying:
             await history.copy_segment()
             self._remaining_bytes[key] = await history.remaining_bytes()
@@ -150,7 +150,7 @@ class Restorer:
         config = self._unseeded[key]
         try:
             async with self._seeding[topic.internal]:
-                await Seeder(self._replicas, topic, source, config, self._offload).seed()
+                await LogSeeder(self._replicas, topic, source, config, self._offload).seed()
         except _EXPECTED as error:
             if not self._may_start_empty(key):
                 raise

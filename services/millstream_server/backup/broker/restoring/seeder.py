@@ -12,7 +12,7 @@ from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import MissingObjectError
-from millstream_server.backup.broker.restoring.group_offsets import GroupOffsets
+from millstream_server.backup.broker.restoring.group_offsets import RestoredGroupOffsets
 from millstream_server.backup.broker.restoring.space import claim_space
 from millstream_server.backup.format.chunks import batches_in
 from millstream_server.backup.format.manifest import Chunk, Manifest
@@ -30,7 +30,7 @@ from millstream_server.storage.restoring.seeding import LogSeed
 _OPTIONAL_BYTES = 4 * 1024 * 1024
 
 
-class Seeder:
+class LogSeeder:
     """Seeds one log. Its methods raise StorageError, StoreError, ServiceError and OSError."""
 
     def __init__(
@@ -65,7 +65,7 @@ class Seeder:
         source, origin = self._source, self._context.cluster.image.backups.origin
         assert origin is not None
         ends = {topic.topic_id: list(topic.end_offsets) for topic in origin.ends}
-        offsets = GroupOffsets(ends, source.time_ms)
+        offsets = RestoredGroupOffsets(ends, source.time_ms)
         async for frames in self._frames(range(source.start_offset, source.end_offset)):
             await self._offload(partial(offsets.replay, frames))
         await self._offload(partial(self._seed.begin, EvictedPart(0, 0, (), None), Snapshot()))

@@ -7,7 +7,8 @@ from millstream.v1 import restore_service_pb2 as pb
 from millstream_metadata.backups import check_imported
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreReport, RestoreSource
-from millstream_server.broker.monitoring.backup_metrics import backup_facts
+from millstream_server.backup.broker.monitoring.metrics import backup_facts
+from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Operation, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
@@ -20,8 +21,9 @@ _PROBLEMS_MAX = 10
 class RestoreServicer:
     """Restores topics, and reports the progress that the metadata has."""
 
-    def __init__(self, context: BrokerContext) -> None:
+    def __init__(self, context: BrokerContext, progress: BackupProgress) -> None:
         self._context = context
+        self._progress = progress
 
     async def restore_topic(
         self, request: pb.RestoreTopicRequest, caller: Caller
@@ -40,7 +42,8 @@ class RestoreServicer:
         check_imported(image, restores=False)
         if origin := image.backups.origin:
             response.origin_url, response.origin_time_ms = origin.url, origin.cut_ms
-            response.has_own_backup = backup_facts(self._context).newest_ms > origin.time_ms
+            facts = backup_facts(self._context, self._progress)
+            response.has_own_backup = facts.newest_ms > origin.time_ms
         sources = defaultdict(list)
         for source in image.backups.sources.values():
             sources[source.topic_id].append(source)

@@ -6,6 +6,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
+from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import cluster_folder, root_of
 from millstream_server.archive.store.errors import StoreError
@@ -101,11 +102,12 @@ async def _continuous_backup(
     context: BrokerContext,
 ) -> tuple[ObjectStore, points.FoundBackup] | None:
     image = context.cluster.image
-    if context.archive is None or image.backups.commit is None:
+    archive = binding_of(context)
+    if archive is None or image.backups.commit is None:
         return None
-    store, root, ref = context.archive.store, root_of(image), ref_of(image.backups.commit.point)
-    point = await points.read_point(store, root, ref)
-    return store, points.FoundBackup(root, point)
+    root = root_of(image)
+    point = await points.read_point(archive.store, root, ref_of(image.backups.commit.point))
+    return archive.store, points.FoundBackup(root, point)
 
 
 async def _restore(

@@ -14,7 +14,7 @@ from millstream_server.backup.rounds.round import RoundResult
 from millstream_server.storage.model.log_key import LogKey
 
 
-class Published(NamedTuple):
+class PublishedPoint(NamedTuple):
     """An image, and its committed point. The point is None if there is none, or if it is lost."""
 
     image: Image
@@ -36,7 +36,7 @@ class Published(NamedTuple):
         """True if both copies of the committed point are missing or corrupt."""
         return self.sequence > 0 and self.point is None
 
-    def has_same_point(self, other: "Published") -> bool:
+    def has_same_point(self, other: "PublishedPoint") -> bool:
         """Return True if a round that began at one of the two may be committed at the other."""
         return (
             self.root == other.root
@@ -45,7 +45,7 @@ class Published(NamedTuple):
         )
 
 
-def changed_keys(previous: Published, result: RoundResult) -> list[LogKey]:
+def changed_keys(previous: PublishedPoint, result: RoundResult) -> list[LogKey]:
     """Return the partitions for which a leader has written a new manifest."""
     old_backups = backups_by_key(previous.point)
     new_backups = backups_by_key(result.point)
@@ -80,7 +80,7 @@ def erasure_obstacle(image: Image, result: RoundResult) -> str:
     return ""
 
 
-def commit_of(previous: Published, result: RoundResult, ref: ObjectRef) -> BackupCommit:
+def commit_of(previous: PublishedPoint, result: RoundResult, ref: ObjectRef) -> BackupCommit:
     """Return the commit for a point that is stored at ``ref``."""
     point = result.point
     backups = backups_by_key(point).values()

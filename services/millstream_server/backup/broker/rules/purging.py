@@ -3,7 +3,7 @@
 from millstream_metadata.backups import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_server.archive.manifests.names import Stem
-from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.format.names import is_backup_object
 
 
@@ -17,7 +17,7 @@ def erasures_to_purge(state: BackupState) -> list[Erasure]:
     ]
 
 
-def is_purgeable(published: Published, topic_id: bytes, name: str) -> bool:
+def is_purgeable(published: PublishedPoint, topic_id: bytes, name: str) -> bool:
     """Return True if an erasure deletes a topic's object that the committed point does not use."""
     stem = Stem.parse(name)
     if stem is None:

@@ -9,7 +9,7 @@ from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.backup.broker.rules import commits, cuts, purging
-from millstream_server.backup.broker.rules.commits import Published
+from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.schedule import RoundSchedule
 from millstream_server.backup.divergence import lost_records_problem
 from millstream_server.backup.rounds.round import RoundResult
@@ -80,7 +80,7 @@ def test_a_restored_cluster_takes_its_first_complete_point_early():
 
 
 def published(point, **state):
-    return Published(replace(IMAGE, backups=BackupState(commit=COMMIT, **state)), point)
+    return PublishedPoint(replace(IMAGE, backups=BackupState(commit=COMMIT, **state)), point)
 
 
 def result_of(backups, problems=None):
@@ -105,7 +105,7 @@ def test_a_round_is_void_once_its_previous_point_is_replaced_or_lost():
     assert previous.has_same_point(published(point_of({}), erasures=erasures({})))
     assert not previous.has_same_point(published(None))
     for change in ({"archive": ArchiveState("other")}, {"backups": BackupState()}):
-        other = Published(replace(previous.image, **change), previous.point)
+        other = PublishedPoint(replace(previous.image, **change), previous.point)
         assert not previous.has_same_point(other)
 
 
@@ -158,7 +158,7 @@ def test_a_purge_spares_the_next_round_foreign_files_and_a_live_archive():
 
     assert purged(current) == [names[0], names[1], names[3]]
     archive = ArchiveState(deleted_topics={b"id": DeletedTopic("logs", ())})
-    assert purged(Published(replace(IMAGE, archive=archive), None)) == names[:5]
+    assert purged(PublishedPoint(replace(IMAGE, archive=archive), None)) == names[:5]
 
 
 def test_a_cut_captures_committed_offsets_first_and_transactions_never():

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 MB = 10**6
 LIMIT = 2 * MB
 RETENTION = {"retention.bytes": str(LIMIT)}
-SAMPLE_MS = "millstream_server.broker.replicas.lasting_backlog._SAMPLE_MS"
+SAMPLE_MS = "millstream_server.sealing.broker.lasting_backlog._SAMPLE_MS"
 PROGRESS_MS = "millstream_server.broker.replication.catch_up_pace._PROGRESS_MS"
 config = partial(with_config, upkeep_interval_ms=10, retention_interval_ms=10, seal_ms=40)
 

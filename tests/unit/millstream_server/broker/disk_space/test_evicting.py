@@ -43,8 +43,8 @@ def start(start_broker):
         config = with_config(upkeep_interval_ms=10, in_sync_check_ms=20, **changes)
         disk = SmallDisk(disk_bytes)
         disk.node = node = await start_broker(node_id, config=config, files=disk)
-        node.app.replicas.context.archive = SimpleNamespace(allows_local_deletion=True, usable=True)
-        node.app.replicas.context.archiving.checked_end = lambda _key, end: end
+        node.app.archive.binding = SimpleNamespace(allows_local_deletion=True, usable=True)
+        node.app.archive.checked_end = lambda _key, end: end
         return node
 
     return start
@@ -99,12 +99,12 @@ async def until_in_sync(node):
 @pytest.mark.parametrize("obstacle", ["another history", "no marker", "conflict", "empty manifest"])
 async def test_nothing_is_evicted_unless_the_archive_matches_the_log(start, metadata, obstacle):
     node = await start(disk_bytes_max=1)
-    context = node.app.replicas.context
+    archive = node.app.archive
     await create(node, AT_ONCE)
     await write(node, 4)
-    context.archive.allows_local_deletion = obstacle != "no marker"
+    archive.binding.allows_local_deletion = obstacle != "no marker"
     if obstacle == "conflict":
-        context.archiving.partitions = {node.replica("logs").log.key: SimpleNamespace(conflict="?")}
+        archive.progress.partitions = {node.replica("logs").log.key: SimpleNamespace(conflict="?")}
     changes = {
         "another history": {"last_epoch": 0},
         "empty manifest": {"segment_count": 0, "start_offset": 2},
@@ -112,7 +112,8 @@ async def test_nothing_is_evicted_unless_the_archive_matches_the_log(start, meta
     commit(metadata, 2, **changes.get(obstacle, {}))
     await Eviction(node.app.replicas).turn(is_freeing=False)
     assert offsets(node) == (0, 0, 4)
-    context.archive.allows_local_deletion, context.archiving.partitions = True, {}
+    archive.binding.allows_local_deletion = True
+    archive.progress.partitions = {}
     commit(metadata, 2)
     await until_offsets(node, 0, 2, 4)
 

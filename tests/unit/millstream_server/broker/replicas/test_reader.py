@@ -19,7 +19,7 @@ NOT_FOR_CLIENTS = (
     "sealing/broker/",
     "broker/state/partition.py",
     "broker/replicas/append_expiry.py",
-    "broker/replicas/metrics.py",
+    "broker/monitoring/metrics.py",
     "kafka/protocol/messages/",
 )
 ALLOWED_FUNCTIONS = {

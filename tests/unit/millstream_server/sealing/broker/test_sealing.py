@@ -63,7 +63,7 @@ async def write(node: BrokerNode, topic: str, lines: list[bytes] = LINES, **conf
 
 
 def stuck_reason(node: BrokerNode) -> str:
-    return node.app.replicas.context.seal_backlog.stuck_reason
+    return node.app.replicas.context.sealing.backlog.stuck_reason
 
 
 def is_merge(job: Job) -> bool:

@@ -2,8 +2,8 @@
 
 import pytest
 
-from millstream_server.broker.replicas.seal_backlog import SealBacklog
-from millstream_server.sealing.broker.rules import RewriteBackoffs, RewriteQueue, Tail
+from millstream_server.sealing.broker.backlog import SealBacklog
+from millstream_server.sealing.broker.rules import RewriteBackoffs, RewriteQueue, TailWatcher
 from millstream_server.storage.model.seal_plan import RewriteKind
 
 MIB, MINUTE_MS = 1024 * 1024, 60_000
@@ -16,7 +16,7 @@ MIB, MINUTE_MS = 1024 * 1024, 60_000
 def test_a_tail_is_rolled_when_it_is_large_quiet_or_old(
     first_bytes: int, bytes_per_s: int, rolled_s: int | None
 ) -> None:
-    tail = Tail()
+    tail = TailWatcher()
     tail.observe(0, 100, -10 * MINUTE_MS)  # an earlier segment
 
     def is_due(second: int) -> bool:

@@ -63,7 +63,7 @@ async def test_segments_that_an_unclean_election_has_set_aside_are_scanned(broke
     await brokers.archive()
     await brokers.start(2)
     await brokers.elect(2)
-    await brokers.context.archiving.resume(brokers.key)
+    await brokers.feature.archiver.resume(brokers.key)
     assert await find(brokers, "0003") == ([3], [3])
 
 

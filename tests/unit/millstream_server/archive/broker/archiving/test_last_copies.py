@@ -6,10 +6,10 @@ from msgspec.structs import replace
 from millstream_metadata.backups import BackupState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
-from millstream_server.archive.broker.archiving.pins import Pins
-from millstream_server.archive.broker.archiving.suspects import Offer
+from millstream_server.archive.broker.monitoring.reports import archive_report
+from millstream_server.archive.broker.state.pins import BackupPins
+from millstream_server.archive.broker.state.suspects import RepairOffer
 from millstream_server.archive.manifests.format import decode, encode
-from millstream_server.broker.monitoring.own_archive import archive_report
 from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
 from tests.waiting import until
 
@@ -64,7 +64,7 @@ async def test_a_lost_head_and_page_are_written_again_before_an_eviction(unwatch
     await brokers.archive(3)
     head = brokers.head()
     names = head["name"], head["pages"][0]["page"]["name"]
-    manifests = brokers.context.archive.manifests
+    manifests = brokers.feature.binding.manifests
     cached_head = await manifests.head(brokers.folder, brokers.pointer)
     await manifests.page(brokers.folder, cached_head.pages[0])
     lost = {key: brokers.bucket.objects.pop(key) for key in map(brokers.folder.key, names)}
@@ -90,7 +90,7 @@ async def test_a_follower_replaces_a_segment_that_the_leader_has_evicted(brokers
     await brokers.archive(3)
     await brokers.add_follower(2)  # Its one segment begins before and ends after the lost one.
     follower = brokers.nodes[2]
-    progress = follower.app.replicas.context.archiving
+    progress = follower.app.archive.progress
     checked_end = progress.checked_end
     progress.checked_end = lambda _key, _end: 0
     await brokers.evict()
@@ -106,7 +106,7 @@ async def test_a_follower_replaces_a_segment_that_the_leader_has_evicted(brokers
     await until(lambda: follower.replica(TOPIC).log.local_start_offset == 30)
     await until(lambda: key_of(brokers, 1) != key)
     assert brokers.rows() == brokers.lines
-    assert key.endswith(decode(offers[0], Offer).replaces)
+    assert key.endswith(decode(offers[0], RepairOffer).replaces)
     await brokers.until_collected()
 
 
@@ -170,7 +170,7 @@ async def test_an_expired_marker_is_written_again(unwatched):
     await brokers.evict()
     marker = brokers.bucket.objects.pop(brokers.store.marker_key)
     with pytest.raises(ServiceError, match="not lost"):
-        await brokers.context.archive.replace_lost()
+        await brokers.feature.binding.replace_lost()
     assert brokers.bucket.objects[brokers.store.marker_key] == marker
     await brokers.archive()
 
@@ -182,7 +182,7 @@ async def test_an_archive_that_still_has_records_is_kept_if_it_is_declared_lost(
     before = brokers.metadata.image.archive
     brokers.bucket.delete(brokers.store.marker_key)
     brokers.bucket.delete(brokers.folder.key(brokers.pointer.head))
-    assert not await brokers.context.archive.replace_lost()
+    assert not await brokers.feature.binding.replace_lost()
     assert brokers.metadata.image.archive == before
     await brokers.archive()
 
@@ -193,7 +193,7 @@ async def test_objects_stay_for_as_long_as_the_backup_pins_them(brokers, monkeyp
         return pinned.intersection(names)
 
     pinned, unpinned = set(), "000000000001-1-cd.parquet"
-    monkeypatch.setattr(Pins, "among", among)
+    monkeypatch.setattr(BackupPins, "among", among)
     await brokers.archive()
     if is_swept:
         pinned.add("000000000001-1-ab.parquet")
@@ -213,7 +213,7 @@ async def test_objects_stay_for_as_long_as_the_backup_pins_them(brokers, monkeyp
 
 
 async def test_a_lost_backup_point_pins_every_object_and_topic(unwatched):
-    pins = Pins(unwatched.context.cluster, unwatched.context.archive)
+    pins = BackupPins(unwatched.context.cluster, unwatched.feature.binding)
     folder = unwatched.folder
     image = unwatched.metadata.image
     names = {"000000000001-1-ab.parquet"}
@@ -234,4 +234,4 @@ def test_an_offer_of_format_1_is_read_and_written_unchanged():
         b'"size_bytes":10,"crc32c":8},"index":null,"aborted":null,"tail_bytes":9,"record_count":10,'
         b'"parser_version":1,"epochs":[[1,10]]}}'
     )
-    assert encode(decode(stored, Offer)) == stored
+    assert encode(decode(stored, RepairOffer)) == stored

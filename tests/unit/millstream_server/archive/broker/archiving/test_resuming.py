@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.archive.broker.archiving.set_aside import SET_ASIDE
+from millstream_server.archive.broker.writing.set_aside import SET_ASIDE
 from millstream_server.archive.manifests.names import PartitionFolder
 from tests.fakes.archiving_brokers import TOPIC, ArchivingBrokers
 from tests.waiting import until
@@ -24,7 +24,7 @@ def rows_set_aside(brokers) -> list[str]:
 
 
 async def resume(brokers) -> str:
-    return await brokers.context.archiving.resume(brokers.key)
+    return await brokers.feature.archiver.resume(brokers.key)
 
 
 async def test_an_unclean_election_stops_archiving_and_loses_no_archived_record(brokers):
@@ -100,11 +100,11 @@ async def test_a_lost_archive_is_replaced_and_stays_untouched_if_it_returns(brok
     await brokers.archive(2)
     await brokers.until_collected()
     with pytest.raises(ServiceError, match="not lost"):
-        await brokers.context.archive.replace_lost()
+        await brokers.feature.binding.replace_lost()
     old = dict(brokers.bucket.objects)
     for key in old:
         brokers.bucket.delete(key)
-    await brokers.context.archive.replace_lost()
+    await brokers.feature.binding.replace_lost()
     for key, data in old.items():
         await brokers.store.put(key, data)
     brokers.folder = PartitionFolder.of(brokers.metadata.image, *brokers.key)

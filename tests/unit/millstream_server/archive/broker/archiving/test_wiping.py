@@ -10,7 +10,7 @@ import pytest
 
 from millstream.record import iterate_frames
 from millstream_protocol.errors import ServiceError
-from millstream_server.erasure.broker.replica_wiper import Wiper
+from millstream_server.erasure.broker.replica_wiper import ReplicaWiper
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.sealing.format.jobs import EraseJob
 from tests.fakes.archiving_brokers import NEVER_MS, TOPIC
@@ -20,8 +20,8 @@ from tests.fakes.sealing_worker import UnreliableWorker
 from tests.waiting import until
 
 
-def wiper_of(node) -> Wiper:
-    return Wiper(node.app.replicas, node.app._sealing.rewriting, node.app._upkeep_thread, ())
+def wiper_of(node) -> ReplicaWiper:
+    return ReplicaWiper(node.app.replicas, node.app.sealing.rewriter, node.app._upkeep_thread, ())
 
 
 async def wipe(node, topic, *offsets, leader_epoch=1) -> tuple[bool, bool]:
@@ -133,7 +133,7 @@ async def test_an_erasure_waits_for_a_conflict_and_then_rewrites_set_aside_segme
     await brokers.elect(2)
     with pytest.raises(ServiceError, match="resume-archiving"):
         await wipe(node, TOPIC, 0)
-    await brokers.context.archiving.resume(brokers.key)
+    await brokers.feature.archiver.resume(brokers.key)
     assert await wipe(node, TOPIC, 0) == (False, True)
     assert not places(brokers, brokers.lines[0], "node-2")
     [page] = (data for key, data in brokers.bucket.objects.items() if "set-aside" in key)
@@ -148,7 +148,7 @@ async def test_records_that_are_named_only_for_set_aside_segments_leave_them(bro
     await brokers.archive()
     node = await brokers.start(2)
     await brokers.elect(2)
-    await brokers.context.archiving.resume(brokers.key)
+    await brokers.feature.archiver.resume(brokers.key)
     only_set_aside = ErasedOffsets.of_records([(0, 1)])
     assert await wiper_of(node).wipe_archive(node.replica(TOPIC), ErasedOffsets(), only_set_aside)
     assert not places(brokers, brokers.lines[0], "node-2")
@@ -162,7 +162,7 @@ async def test_the_objects_of_a_deleted_set_aside_list_are_reported_and_erased(u
     node = await brokers.start(2, delete_delay_ms=NEVER_MS)
     await brokers.elect(2)
     archiving = brokers.context.archiving
-    await archiving.resume(brokers.key)
+    await brokers.feature.archiver.resume(brokers.key)
     assert await archiving.abandoned_objects(brokers.key) == []
     await brokers.store.delete([key for key in brokers.bucket.objects if "set-aside" in key])
     [url] = await archiving.abandoned_objects(brokers.key)

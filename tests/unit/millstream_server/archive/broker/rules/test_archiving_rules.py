@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from millstream_server.archive.broker.rules.conflicts import LogHistory, foreign_heads, resolve
-from millstream_server.archive.broker.rules.expiry import Expiry
-from millstream_server.archive.broker.rules.timers import Arrivals
+from millstream_server.archive.broker.rules.expiry import SegmentExpiry
+from millstream_server.archive.broker.rules.timers import ArrivalTimes
 from millstream_server.archive.broker.rules.uploads import upload_start
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
@@ -71,13 +71,13 @@ def test_resuming_leaves_no_gap_between_the_tiers(local_start, diverges_at, reso
     [((100, 950, 100), 10), ((10**12, 100, 950), 20), ((100, 10**12, 950), 10)],
 )
 def test_a_segment_from_the_future_expires_with_a_later_one(times_ms, start_offset):
-    expiry = Expiry(LogConfig(retention_ms=100), total_bytes=300, now_ms=1000)
+    expiry = SegmentExpiry(LogConfig(retention_ms=100), total_bytes=300, now_ms=1000)
     assert not all(map(expiry.add, entries(*times_ms)))
     assert expiry.start_offset == start_offset
 
 
 def test_the_age_of_a_long_backlog_falls_as_it_is_uploaded():
-    arrivals = Arrivals()
+    arrivals = ArrivalTimes()
     for now_ms in range(2000):
         arrivals.observe(0, now_ms + 1, now_ms)
     for archived_end in range(0, 2000, 70):

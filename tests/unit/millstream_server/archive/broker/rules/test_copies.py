@@ -1,6 +1,6 @@
 """Presences suspend deletions for as long as they may belong to a running copy."""
 
-from millstream_server.archive.broker.rules.copies import Copies, Presence
+from millstream_server.archive.broker.rules.copies import ClusterCopyDetector, Presence
 
 
 def observe(copies, sequence, elapsed_ms, registered=()):
@@ -9,7 +9,7 @@ def observe(copies, sequence, elapsed_ms, registered=()):
 
 
 def test_a_copy_suspends_deletions_for_the_longer_grace_period():
-    copies = Copies(10)
+    copies = ClusterCopyDetector(10)
     assert not copies.allow_deletion()
     assert observe(copies, 1, 10) == (False, True, [])
     assert observe(copies, 2, 10) == (False, False, [])
@@ -18,7 +18,7 @@ def test_a_copy_suspends_deletions_for_the_longer_grace_period():
 
 
 def test_a_fenced_broker_suspends_deletions_only_while_it_runs_and_is_no_copy():
-    copies = Copies(10)
+    copies = ClusterCopyDetector(10)
     copies.members.add("a")
     assert observe(copies, 1, 10, registered=["a"]) == (True, True, [])
     assert observe(copies, 2, 10, registered=["a"]) == (False, True, [])

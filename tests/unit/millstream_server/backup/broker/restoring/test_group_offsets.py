@@ -4,7 +4,7 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.record.batch import frame
-from millstream_server.backup.broker.restoring.group_offsets import GroupOffsets
+from millstream_server.backup.broker.restoring.group_offsets import RestoredGroupOffsets
 from millstream_server.coordinator.groups.state import records as r
 from millstream_server.coordinator.groups.state.record_codec import GROUP_CODEC, encode_record
 from millstream_server.coordinator.shards.batches import fence_batch, records_batch, records_in
@@ -13,7 +13,7 @@ TOPIC, NOW_MS = b"t" * 16, 5_000
 
 
 def rebuilt(*records):
-    offsets = GroupOffsets({TOPIC: [10]}, NOW_MS)
+    offsets = RestoredGroupOffsets({TOPIC: [10]}, NOW_MS)
     encoded = [encode_record(record) for record in records]
     batch = records_batch(encoded, producer_id=7, shard_epoch=3, sequence=1, wall_ms=1)
     offsets.replay(frame(fence_batch(7, 3, 1, 1)) + frame(batch))

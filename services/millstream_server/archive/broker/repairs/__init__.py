@@ -1,0 +1,1 @@
+"""Finds missing or corrupt objects, and replaces them with the records of a replica."""

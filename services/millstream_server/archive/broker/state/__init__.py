@@ -1,0 +1,1 @@
+"""The state that a broker's uploads, repairs and continuous backup share."""

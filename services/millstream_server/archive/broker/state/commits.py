@@ -1,0 +1,56 @@
+"""Commits the manifest pointers of a broker's partitions, in batches."""
+
+import asyncio
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.cluster.archive_calls import PointerCommit, commit_pointers
+
+_Waiting = tuple[PointerCommit, asyncio.Future[ServiceError | None]]
+
+
+class PointerCommitter:
+    """Sends one request at a time. The commits that arrive meanwhile form the next."""
+
+    def __init__(self, context: BrokerContext, retry_ms: int) -> None:
+        self._context = context
+        self._retry_ms = retry_ms
+        self._waiting: dict[tuple[bytes, int], _Waiting] = {}
+        self._has_waiting = asyncio.Event()
+        # Why the current request is being retried.
+        self.error = ""
+
+    async def commit(self, commit: PointerCommit) -> None:
+        """Wait until this node's image has the pointer. Raises ServiceError if it was rejected."""
+        result: asyncio.Future[ServiceError | None] = asyncio.get_running_loop().create_future()
+        key = commit.topic_id, commit.partition
+        if (former := self._waiting.get(key)) and not former[1].done():
+            former[1].set_result(ServiceError(Reason.NOT_LEADER, "the leader epoch is over"))
+        self._waiting[key] = commit, result
+        self._has_waiting.set()
+        if error := await result:
+            raise error
+
+    async def run(self) -> None:
+        """Send the commits until the task is cancelled."""
+        while True:
+            await self._has_waiting.wait()
+            self._has_waiting.clear()
+            batch, self._waiting = list(self._waiting.values()), {}
+            errors = await self._send([commit for commit, _ in batch])
+            for (_, result), error in zip(batch, errors, strict=True):
+                if not result.done():
+                    result.set_result(error)
+
+    async def _send(self, commits: list[PointerCommit]) -> list[ServiceError | None]:
+        """Retry until the outcome is known, so that a lost response causes no second upload."""
+        context = self._context
+        while True:
+            try:
+                errors = await commit_pointers(context.cluster, context.node_id, commits)
+            except ServiceError as error:
+                self.error = f"the controller does not record uploads: {error.message}"
+                await asyncio.sleep(self._retry_ms / 1000)
+            else:
+                self.error = ""
+                return errors

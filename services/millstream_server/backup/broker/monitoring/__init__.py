@@ -1,0 +1,1 @@
+"""The metrics and health rules of backups, restores and erasures."""

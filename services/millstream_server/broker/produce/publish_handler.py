@@ -1,0 +1,394 @@
+"""Serves `Publish`, which takes plain records and builds the batches on the broker.
+
+Records for a partition that another broker leads are forwarded to that broker, at most once.
+"""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from functools import partial
+from random import Random
+from zlib import crc32
+
+from millstream.record import build_batch, encode_records
+from millstream.record.batch import SEQUENCE_MODULUS
+from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
+from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.record_pb2 import Header
+from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
+from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
+from millstream_server.broker.resources.config import BrokerConfig
+from millstream_server.broker.state.appends import Append
+from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.logs.ingestion.writer import Lines
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.transport.client_tasks import results_of
+
+_DELTA_MS_MIN = -(1 << 31)
+# The options with which log lines are appended.
+_DEFAULT_OPTIONS = pb.PublishRequest()
+_ACKS = frozenset(pb.Acks.values())
+
+
+def key_of(record: pb.PublishRecord) -> bytes | None:
+    """Return the key of a record as bytes, or None if it is null."""
+    kind = record.WhichOneof("key_form")
+    if kind is None:
+        return None
+    return record.key if kind == "key" else record.key_text.encode()
+
+
+class PublishHandler:
+    """Serves `Publish`."""
+
+    def __init__(
+        self,
+        config: BrokerConfig,
+        appender: Appender,
+        routing: Routing,
+        peers: Peers,
+        clock: Clock,
+        random: Random,
+    ) -> None:
+        self._config = config
+        self._appender = appender
+        self._routing = routing
+        self._peers = peers
+        self._clock = clock
+        self._random = random
+
+    async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
+        """Append the records. Raises ServiceError with the reason of the first record
+        that failed."""
+        size, records = request.ByteSize(), request.records
+        self._check(request, size)
+        self._appender.check_open()
+        topic = self._routing.image.topic(request.topic)
+        if topic is None or topic.internal or request.partition >= len(topic.partitions):
+            if not request.forwarded:
+                await self._routing.catch_up([(request.topic, [request.partition])])
+            topic = await self._find_or_create(request.topic, caller)
+        groups = self._partition(request, topic)
+        self._appender.budget.take(size, self._config.throttle_retry_ms)
+        try:
+            if len(groups) == 1:
+                [number] = groups
+                return await self._publish_to(topic, number, records[:], request, caller)
+            responses = await results_of(
+                [
+                    self._publish_to(topic, number, [records[i] for i in indexes], request, caller)
+                    for number, indexes in groups.items()
+                ]
+            )
+        finally:
+            self._appender.budget.give_back(size)
+        return _merge(len(records), groups.values(), responses)
+
+    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
+        """Like ``publish``, for lines that are within the topic's size limit. A leader that is
+        ready builds the batches directly from the columns."""
+        topic, size, now_ms = (
+            self._routing.image.topic(name),
+            lines.size_bytes,
+            self._clock.wall_ms(),
+        )
+        times = [now_ms if time is None else time for time in lines.timestamps_ms]
+        is_valid = (
+            size <= self._config.request_bytes_max
+            and len(times) <= self._config.publish_records_max
+            and 0 <= min(times) <= max(times) <= TIMESTAMP_MS_MAX
+        )
+        try:
+            if is_valid and topic and self._routing.remote_leader(topic, partition, False) is None:
+                self._appender.budget.take(size, self._config.throttle_retry_ms)
+                try:
+                    batches = _build_batches(
+                        lines.values, lines.keys, lines.headers, times, _DEFAULT_OPTIONS
+                    )
+                    _, done = self._submit(
+                        topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True
+                    )
+                    await done
+                    return
+                finally:
+                    self._appender.budget.give_back(size)
+        except ServiceError as error:
+            if not not_ready(error):
+                raise
+        await self.publish(_request_of(name, partition, lines), caller)
+
+    async def writable_topic(self, name: str, caller: Caller) -> TopicState:
+        """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
+        only if the controller has confirmed that the topic does not exist."""
+        topic = self._routing.image.topic(name)
+        if topic is None:
+            await self._routing.refresh()
+        elif not topic.internal:
+            return topic
+        return await self._find_or_create(name, caller)
+
+    def partition_for(self, topic: TopicState, key: bytes | None) -> int:
+        """Return the partition for a key, or a random partition if the key is null or empty."""
+        count = len(topic.partitions)
+        return crc32(key) % count if key else self._random.randrange(count)
+
+    async def _find_or_create(self, name: str, caller: Caller) -> TopicState:
+        topic = self._routing.image.topic(name)
+        if topic is None:
+            topic = await self._routing.create(name, caller)
+        if topic.internal:
+            raise ServiceError(
+                Reason.INTERNAL_TOPIC, f"clients may not write to the internal topic {topic.name}"
+            )
+        return topic
+
+    def _check(self, request: pb.PublishRequest, size: int) -> None:
+        if size > self._config.request_bytes_max:
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
+                f"the request has {size} bytes, at most {self._config.request_bytes_max} are "
+                "accepted",
+            )
+        if len(request.records) > self._config.publish_records_max:
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
+                f"records: the request has {len(request.records)}, at most "
+                f"{self._config.publish_records_max} are accepted",
+            )
+        check_conditions(request)
+        if not request.records:
+            raise ServiceError(Reason.INVALID_REQUEST, "records: at least one record is required")
+        if request.acks not in _ACKS:
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {request.acks}")
+        if request.base_sequence >= SEQUENCE_MODULUS:
+            raise ServiceError(Reason.INVALID_REQUEST, "base_sequence: out of range")
+        if not request.producer_id and (request.producer_epoch or request.base_sequence):
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                "producer_id: required if producer_epoch or base_sequence is set",
+            )
+        if request.producer_id and not request.HasField("partition"):
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "partition: required for an idempotent producer"
+            )
+        for record in request.records[:]:  # A list is much faster to iterate over.
+            if not 0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX:
+                raise ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
+
+    def _partition(self, request: pb.PublishRequest, topic: TopicState) -> dict[int, list[int]]:
+        """Group the indexes of the records by partition, keeping their order."""
+        if request.HasField("partition"):
+            self._routing.partition(topic, request.partition)
+            return {request.partition: list(range(len(request.records)))}
+        keyless = self.partition_for(topic, None)
+        groups: dict[int, list[int]] = {}
+        for index, record in enumerate(request.records[:]):
+            key = key_of(record)
+            number = self.partition_for(topic, key) if key else keyless
+            groups.setdefault(number, []).append(index)
+        return groups
+
+    async def _publish_to(
+        self,
+        topic: TopicState,
+        number: int,
+        records: Sequence[pb.PublishRecord],
+        request: pb.PublishRequest,
+        caller: Caller,
+    ) -> pb.PublishResponse:
+        """Publish to one partition. Wait a limited time if its leader is still being elected or is
+        opening its log."""
+        end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms
+        while True:
+            try:
+                topic = self._routing.image.topics.get(topic.topic_id, topic)
+                leader = self._routing.remote_leader(topic, number, request.forwarded)
+                if leader is None:
+                    return await self._append(topic, number, records, request)
+                return await self._forward(leader, topic, number, records, request, caller)
+            except ServiceError as error:
+                late = self._clock.monotonic_ms() > end_ms
+                if request.forwarded or late or not not_ready(error):
+                    raise
+            await asyncio.sleep(READY_POLL_S)
+
+    async def _forward(
+        self,
+        leader: int,
+        topic: TopicState,
+        number: int,
+        records: Sequence[pb.PublishRecord],
+        request: pb.PublishRequest,
+        caller: Caller,
+    ) -> pb.PublishResponse:
+        forwarded = pb.PublishRequest(
+            topic=topic.name,
+            partition=number,
+            records=records,
+            acks=request.acks,
+            timeout_ms=request.timeout_ms,
+            producer_id=request.producer_id,
+            producer_epoch=request.producer_epoch,
+            base_sequence=request.base_sequence,
+            forwarded=True,
+        )
+        stub = self._peers.stub(self._routing.image, leader)
+        call = forward(stub.Publish, forwarded, caller, self._config.forward_timeout_ms / 1000)
+        return await unless_fenced(call, leader, lambda: self._routing.image)
+
+    async def _append(
+        self,
+        topic: TopicState,
+        number: int,
+        records: Sequence[pb.PublishRecord],
+        request: pb.PublishRequest,
+    ) -> pb.PublishResponse:
+        now_ms = self._clock.wall_ms()
+        times = [
+            record.timestamp_ms if record.HasField("timestamp_ms") else now_ms for record in records
+        ]
+        append, done = self._submit(
+            topic, number, _build_batches(*_columns(records), times, request), request
+        )
+        await done
+        response = pb.PublishResponse(durability=append.durability)
+        add, base_offset = response.records.add, append.base_offset
+        for index, time in enumerate(times):
+            add(
+                partition=number,
+                offset=None if base_offset is None else base_offset + index,
+                timestamp_ms=append.append_timestamp_ms if append.log_append_time else time,
+            )
+        return response
+
+    def _submit(
+        self,
+        topic: TopicState,
+        number: int,
+        batches: list[bytes],
+        request: pb.PublishRequest,
+        *,
+        are_valid: bool = False,
+    ) -> tuple[Append, asyncio.Future[None]]:
+        loop = asyncio.get_running_loop()
+        # The future does not hold the append, since that would create a reference cycle per call.
+        future: asyncio.Future[None] = loop.create_future()
+        append = Append(
+            topic.topic_id,
+            number,
+            batches,
+            # A unary call needs a response, so acks=0 is treated as acks=1.
+            acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
+            timeout_ms=request.timeout_ms,
+            received_at_s=loop.time(),
+            done=partial(_settle, future),
+            has_valid_payloads=are_valid,
+        )
+        self._appender.submit(append)
+        return append, future
+
+
+def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None) -> None:
+    if future.done():  # the caller was cancelled
+        return
+    if error is not None:
+        future.set_exception(error)
+    else:
+        future.set_result(None)
+
+
+def _request_of(topic: str, partition: int, lines: Lines) -> pb.PublishRequest:
+    request = pb.PublishRequest(topic=topic, partition=partition)
+    add, shared, template = request.records.add, None, b""
+    for value, time, key, headers in zip(
+        lines.values, lines.timestamps_ms, lines.keys, lines.headers, strict=True
+    ):
+        if (key, headers) != shared:
+            shared = key, headers
+            listed = [Header(name=name, value=content) for name, content in headers]
+            template = pb.PublishRecord(key=key, headers=listed).SerializeToString()  # type: ignore[arg-type]
+        add(value=value, timestamp_ms=time).MergeFromString(template)
+    return request
+
+
+def _columns(
+    records: Sequence[pb.PublishRecord],
+) -> tuple[list[bytes | None], list[bytes | None], list[RecordHeaders]]:
+    """Return the values, keys and headers of records."""
+    keys, values = [], []
+    headers: list[RecordHeaders] = []
+    for record in records:
+        keys.append(key_of(record))
+        kind = record.WhichOneof("value_form")
+        values.append(
+            record.value if kind == "value" else record.value_text.encode() if kind else None
+        )
+        if own := record.headers:
+            headers.append(
+                [
+                    (header.name, header.value or (b"" if header.HasField("value") else None))
+                    for header in own[:]
+                ]
+            )
+        else:
+            headers.append(())
+    return values, keys, headers
+
+
+def _build_batches(
+    values: Sequence[bytes | None],
+    keys: Sequence[bytes | None],
+    headers: Sequence[RecordHeaders],
+    times: Sequence[int],
+    request: pb.PublishRequest,
+) -> list[bytes]:
+    """Build one batch, or several if the timestamps are too far apart for a single batch."""
+    batches = []
+    begin, total, producer_id = 0, len(times), request.producer_id
+    are_close = max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX
+    for end in range(total if are_close else 1, total + 1):
+        base, count = times[begin], end - begin
+        if end < total and _DELTA_MS_MIN <= times[end] - base <= TIMESTAMP_DELTA_MS_MAX:
+            continue
+        own_keys, own_times, own_headers = keys[begin:end], times[begin:end], headers[begin:end]
+        payload = encode_records(
+            values[begin:end],
+            None if own_keys.count(None) == count else own_keys,
+            None if own_times.count(base) == count else [time - base for time in own_times],
+            own_headers if any(own_headers) else None,
+        )
+        batch = build_batch(
+            payload,
+            record_count=count,
+            base_timestamp_ms=base,
+            max_timestamp_ms=max(own_times),
+            producer_id=producer_id,
+            producer_epoch=request.producer_epoch,
+            base_sequence=(request.base_sequence + begin) % SEQUENCE_MODULUS if producer_id else 0,
+        )
+        batches.append(batch)
+        begin = end
+    return batches
+
+
+def _merge(
+    count: int,
+    groups: Collection[list[int]],
+    responses: Sequence[pb.PublishResponse],
+) -> pb.PublishResponse:
+    """Merge the partitions' responses in the order of the records, with the lowest durability."""
+    placed: list[pb.PublishedRecord | None] = [None] * count
+    durability: int = max(pb.Durability.values())
+    for indexes, response in zip(groups, responses, strict=True):
+        durability = min(durability, response.durability)
+        for index, record in zip(indexes, response.records, strict=True):
+            placed[index] = record
+    return pb.PublishResponse(
+        records=[record for record in placed if record is not None],
+        durability=pb.Durability.ValueType(durability),
+    )

@@ -1,0 +1,38 @@
+"""Runs the jobs that read or write sealed files. They need pyarrow, which the broker's own process
+never imports."""
+
+from millstream_server.broker.features.sealing import SealedJobs
+from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.sealing.format.jobs import Job, Result, decode_result, encode
+
+_WORKER_MODULE = "millstream_server.sealing.worker.process"
+# A worker holds more memory than an idle broker, and takes about half a second to start. Clients
+# wait for the start of a fill worker, so it stays longer. The rewrite worker outlasts the 15 quiet
+# seconds after which, by default, the end of a burst is sealed and merged.
+_REWRITE_IDLE_S = 20
+_FILL_IDLE_S = 60
+_FILL_WORKERS = 2
+# Arrow's own allocator holds about 60 MB more while sealing, and is no faster.
+_REWRITE_ENVIRONMENT = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
+
+
+class _WorkerJobs(WorkerPool):
+    async def run(self, job: Job) -> Result:
+        return decode_result(await self.submit(encode(job)))
+
+
+def fill_workers() -> SealedJobs:
+    """Return the workers for the jobs that a client or a follower waits for."""
+    return _WorkerJobs("fill", _WORKER_MODULE, _FILL_WORKERS, niceness=0, idle_s=_FILL_IDLE_S)
+
+
+def rewrite_worker(niceness: int) -> SealedJobs:
+    """Return the worker for background jobs. There is only one, which limits their memory."""
+    return _WorkerJobs(
+        "sealing",
+        _WORKER_MODULE,
+        1,
+        niceness=niceness,
+        idle_s=_REWRITE_IDLE_S,
+        environment=_REWRITE_ENVIRONMENT,
+    )

@@ -1,0 +1,118 @@
+"""The handlers and rows of `SearchService` and `LokiQueryService`, and the rows of
+`PartitionSearchService`."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from typing import TypeVar
+
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
+from millstream.v1.search_fields_pb2 import ListFieldsRequest
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
+from millstream_server.broker.resources.open_streams import OpenStreams
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    always,
+    topics,
+)
+from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.search.broker.partition_search import PartitionSearch
+from millstream_server.search.scope import ENTRIES_MAX, names_topic
+from millstream_server.search.service import Searches
+
+_Response = TypeVar("_Response")
+
+
+class SearchServicer:
+    """Serves each search as a stream that ends when the broker stops."""
+
+    def __init__(self, searches: Searches, streams: OpenStreams) -> None:
+        self._searches = searches
+        self._streams = streams
+
+    def search(
+        self, request: search_pb.SearchRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.SearchResponse]:
+        """Yield the records that match a query."""
+        return self._search_stream(self._searches.search(request, caller))
+
+    def list_fields(
+        self, request: ListFieldsRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.ListFieldsResponse]:
+        """Yield the fields of the records that match a query."""
+        from millstream_server.search.fields.call import list_fields
+
+        return self._search_stream(list_fields(self._searches, request, caller))
+
+    def list_patterns(
+        self, request: ListPatternsRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.ListPatternsResponse]:
+        """Yield the patterns of the records that match a query."""
+        from millstream_server.search.patterns.call import list_patterns
+
+        return self._search_stream(list_patterns(self._searches, request, caller))
+
+    def query_loki(
+        self, request: QueryLokiRequest, caller: Caller
+    ) -> AsyncIterator[QueryLokiResponse]:
+        """Yield the response to a request of Loki's query API."""
+        from millstream_server.search.loki.call import query_loki
+
+        return self._search_stream(query_loki(self._searches, request, caller))
+
+    async def _search_stream(
+        self, responses: AsyncGenerator[_Response, None]
+    ) -> AsyncIterator[_Response]:
+        with self._streams.opened("search"):
+            async with aclosing(responses):
+                async for response in responses:
+                    yield response
+
+
+def _searched_topics(
+    request: search_pb.SearchRequest | ListFieldsRequest | ListPatternsRequest,
+) -> list[Resource]:
+    if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
+        return [ANY_TOPIC]
+    named = topics(entry for entry in request.topics if names_topic(entry))
+    return named if all(map(names_topic, request.topics)) else [*named, ANY_TOPIC]
+
+
+SEARCH_SERVICE = Service(
+    search_pb.DESCRIPTOR.services_by_name["SearchService"],
+    Row(
+        "Search",
+        SearchServicer.search,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+    Row(
+        "ListFields",
+        SearchServicer.list_fields,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+    Row(
+        "ListPatterns",
+        SearchServicer.list_patterns,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+)
+PARTITION_SEARCH_SERVICE = Service(
+    partition_search_pb.DESCRIPTOR.services_by_name["PartitionSearchService"],
+    Row("GetLogRanges", PartitionSearch.get_log_ranges, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("SearchSpan", PartitionSearch.search_span, Operation.CLUSTER_ACTION, always(CLUSTER)),
+)
