@@ -6,7 +6,7 @@ import pytest
 
 from millstream import Admin, NewTopic, search
 from millstream.testing import Cluster
-from millstream_server.logs.ingestion.text.upload import BODY_BYTES_MAX
+from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from tests.cluster.loki_pushes import PROTOBUF, as_json, as_protobuf, push
 from tests.cluster.loki_queries import get
 

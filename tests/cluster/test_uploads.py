@@ -11,7 +11,8 @@ import pytest
 from millstream import Admin, NewTopic, search
 from millstream.record import compression
 from millstream.testing import Cluster
-from millstream_server.logs.ingestion.text.upload import BODY_BYTES_MAX, LINES_MAX, TEXT_BYTES_MAX
+from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
+from millstream_server.logs.ingestion.text.upload import LINES_MAX, TEXT_BYTES_MAX
 from tests.cluster.uploads import post
 from tests.programs import installed
 

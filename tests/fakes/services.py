@@ -27,7 +27,8 @@ from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
 from millstream_server.coordinator.serving.transaction_commits import PENDING_OFFSETS_SERVICE
 from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
 from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ERASURE_SERVICE
-from millstream_server.logs.ingestion.text.receiver import LINE_SERVICE
+from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
+from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
 from millstream_server.search.broker.servicer import (
@@ -43,7 +44,8 @@ PUBLIC_SERVICES = (
     BROKER_SERVICE,
     ERASURE_SERVICE,
     GROUP_SERVICE,
-    LINE_SERVICE,
+    TEXT_UPLOAD_SERVICE,
+    LOKI_PUSH_SERVICE,
     LOKI_QUERY_SERVICE,
     METADATA_SERVICE,
     MONITORING_SERVICE,

@@ -12,10 +12,10 @@ from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
-from millstream_server.logs.ingestion.text.receiver import TextReceiver
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
+from millstream_server.node.log_receivers import LogReceivers
 from millstream_server.runtime.network.addresses import EVERYWHERE, join_address, own_address
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.network.tls_renewal import (
@@ -112,7 +112,7 @@ class Ports:
         self._budget = budget
         self._refused = RefusedPeers(metrics)
         self.otlp = OtlpReceiver(metrics, self._refused)
-        self.lines = TextReceiver(metrics)
+        self.lines = LogReceivers(metrics)
         #: Serves the gRPC ports of all listeners; None until the first of them is bound.
         self.grpc: GrpcServer | None = None
         self.kafka: list[KafkaServer] = []
@@ -224,7 +224,7 @@ class Ports:
         return WebFront(
             config.cors_allowed_origins,
             self._refused.note_connection,
-            routes=[self.lines.route, self.lines.push_route, *queries, *self.otlp.routes],
+            routes=[*queries, *self.lines.routes, *self.otlp.routes],
             console=console,
         )
 

@@ -19,7 +19,7 @@ from millstream.transport.messages import MessageFault, prefix
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
-from millstream_server.logs.ingestion.text.receiver import TextReceiver
+from millstream_server.node.log_receivers import LogReceivers
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Login
@@ -91,8 +91,8 @@ def check_grpc_port(data: bytes) -> None:
         callers, gate = Callers("test"), _Gate()
         table = CallTable()
         otlp = OtlpReceiver(CollectorRegistry(), table.refused)
-        lines = TextReceiver(CollectorRegistry())
-        web = WebFront([_ORIGIN.decode()], _ignore, routes=[lines.route, *otlp.routes])
+        lines = LogReceivers(CollectorRegistry())
+        web = WebFront([_ORIGIN.decode()], _ignore, routes=[*lines.routes, *otlp.routes])
         server = make_server(_ignore, web, TimeBudget(lambda: 0.0, lambda: 0.0), callers, table)
         table.add_server(server, callers)
         table.gate = gate

@@ -20,9 +20,10 @@ from millstream_server.kafka.partitions import fetching
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
+from millstream_server.logs.ingestion import line_service
 from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
-from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
@@ -76,8 +77,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Records in a `Publish` request | {BrokerConfig().publish_records_max:,} |
 | An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
-| A request to `/v1/lines` | {_size(upload.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
-| A request to `/loki/api/v1/push` | {_size(upload.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
+| A request to `/v1/lines` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
+| A request to `/loki/api/v1/push` | {_size(line_service.BODY_BYTES_MAX)}, or {_size(DECOMPRESSED_BYTES_MAX)} after decompression, and {PARTS_MAX:,} streams, lines, labels and metadata pairs |
 | The labels of a pushed line, and its metadata pairs | {PAIRS_MAX} each. Further pairs are stored together as `_overflow`. |
 | Any other gRPC message, including a list of transactions | {_size(MESSAGE_BYTES_MAX)} |
 | Any other request in JSON | {_size(JSON_BYTES_MAX)} |

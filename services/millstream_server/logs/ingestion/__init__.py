@@ -1,1 +1,14 @@
-"""Receives log lines: each protocol decodes its requests, and stores the lines with a writer."""
+"""Receives log lines. Each protocol has a folder, and the modules beside the folders are shared.
+
+No protocol imports another. A request stays in its protocol's folder until it is decoded, and then
+opens one ``LineWriter``. For example, a push of Loki passes through these modules::
+
+    loki/receiver       declares the HTTP route, and the row in the node's table of calls
+    loki/http_endpoint  translates the HTTP request to a call of `PushStreams`
+    (table of calls)    authenticates the caller, and applies its ACLs and quotas
+    loki/decoding       decompresses and parses the body
+    loki/storing        gives each line its headers
+    writer              publishes the lines to the leaders of their partitions
+
+``node.log_receivers`` has the table of the protocols on the gRPC ports. Syslog has its own ports.
+"""

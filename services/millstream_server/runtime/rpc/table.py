@@ -100,7 +100,8 @@ class CallTable:
         self._servers.append((server, callers))
 
     def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
-        """Serve the rows of a service with this servicer."""
+        """Serve the rows of a service with this servicer. Another call may add further rows of the
+        same service."""
         wrappers = {
             name: _Wrapper(self, service, row, servicer, counters)
             for name, row in service.rows.items()
@@ -114,7 +115,8 @@ class CallTable:
                 (grpc.method_handlers_generic_handler(service.name, handlers),)
             )
             server.add_registered_method_handlers(service.name, handlers)
-        self.services.append(service.name)
+        if service.name not in self.services:
+            self.services.append(service.name)
 
     def add_unserved(self, service_name: str, row: Row, message: str) -> None:
         """Reject the calls of a method with UNSUPPORTED and this message, unless ``add`` serves the

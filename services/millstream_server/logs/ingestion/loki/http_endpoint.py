@@ -11,6 +11,7 @@ import grpc
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import too_large
 from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
@@ -22,8 +23,7 @@ from millstream_server.runtime.web.statuses import Status
 class PushTranslation:
     """Implements ``Translation``. Errors are plain text."""
 
-    def __init__(self, context: WebContext, reports: PushReports, body_bytes_max: int) -> None:
-        self._body_bytes_max = body_bytes_max
+    def __init__(self, context: WebContext, reports: PushReports) -> None:
         self._context = context
         self._reports = reports
         self._response = PushStreamsResponse()
@@ -62,7 +62,7 @@ class PushTranslation:
             return
         elif status.code is grpc.StatusCode.RESOURCE_EXHAUSTED and not status.trailers:
             # The transport's error does not say what to do.
-            status = Status.of(too_large(f"{self._body_bytes_max >> 20} MiB"))
+            status = Status.of(too_large(f"{BODY_BYTES_MAX >> 20} MiB"))
         http_status, body = http_status_of(status), f"{status.message}\n".encode()
         self._reports.note_failure(context.request.peer, http_status, status.message)
         fields = context.fields + retry_fields(http_status, status.proto)

@@ -18,8 +18,7 @@ from millstream_server.logs.ingestion.loki.push import (
     checked_time,
     parse_labels,
 )
-from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
-from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
 
 _parse = json.JSONDecoder(strict=False).decode
 

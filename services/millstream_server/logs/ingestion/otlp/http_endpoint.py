@@ -1,20 +1,19 @@
 """Serves a request of OTLP/HTTP as a call of the equivalent gRPC method."""
 
+import json
 import re
 import threading
 from collections.abc import Mapping
 from functools import partial
 
 import grpc
+from google.protobuf import json_format
+from google.protobuf.message import Message
 
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.http_responses import (
-    as_json,
-    http_status_of,
-    retry_fields,
-)
+from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
@@ -134,7 +133,7 @@ class _Export:
                 self._rejections.note_records(
                     self._peer, self._json.rejected, self._json.first_problem
                 )
-            self._respond(200, as_json(self._json.response(self._response)), [])
+            self._respond(200, _as_json(self._json.response(self._response)), [])
 
     def fail(self, http_status: int, status: Status) -> None:
         """Send an error. A permanent one is also reported."""
@@ -142,12 +141,19 @@ class _Export:
         retry = retry_fields(http_status, proto)
         if not retry:
             self._rejections.note_export(self._peer, status.message, of_logs=self._of_logs)
-        body = as_json(proto) if self._is_json else proto.SerializeToString()
+        body = _as_json(proto) if self._is_json else proto.SerializeToString()
         self._respond(http_status, body, retry)
 
     def _respond(self, http_status: int, body: bytes, fields: Fields) -> None:
         context, content_type = self._context, JSON if self._is_json else _PROTOBUF
         respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
+
+
+def _as_json(message: Message) -> bytes:
+    """Encode a response or a ``google.rpc.Status`` as JSON."""
+    if not message.ListFields():  # the usual response
+        return b"{}"
+    return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
 
 
 def _content_type(request: Request) -> bytes:

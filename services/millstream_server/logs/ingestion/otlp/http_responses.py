@@ -1,20 +1,18 @@
-"""The HTTP statuses, headers and JSON bodies of OTLP/HTTP responses. This module does no I/O."""
+"""The HTTP status and the ``retry-after`` header of a failed call, for the routes that serve log
+shippers and Grafana. The rules are those of OTLP/HTTP. This module does no I/O."""
 
-import json
 import math
 
 import grpc
-from google.protobuf import json_format
-from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 
 from millstream.transport.header_fields import Fields
 from millstream_protocol.errors import Reason
 from millstream_server.runtime.web.statuses import Status
 
-# Exporters retry after these statuses and after 502. After any other, they drop the records.
+# OTLP's exporters retry after these statuses and after 502. After any other, they drop the records.
 _RETRIED = frozenset({429, 503, 504})
-# Node's exporter makes five retries, which then cover its timeout of ten seconds.
+# Node's OTLP exporter makes five retries, which then cover its timeout of ten seconds.
 _RETRY_AFTER_S_MIN = 2
 # The statuses that differ from those of Connect.
 _BY_REASON: dict[str, int] = {
@@ -30,7 +28,7 @@ _BY_CODE = {
 
 
 def http_status_of(status: Status) -> int:
-    """Return the HTTP status of a failed export."""
+    """Return the HTTP status of a failed call."""
     reason = _info(status.proto).reason
     return _BY_REASON.get(reason) or _BY_CODE.get(status.code) or status.http_status
 
@@ -41,13 +39,6 @@ def retry_fields(http_status: int, status: status_pb2.Status) -> Fields:
         return []
     delay_ms = int(_info(status).metadata.get("retry_after_ms", "0"))
     return [(b"retry-after", b"%d" % max(_RETRY_AFTER_S_MIN, math.ceil(delay_ms / 1000)))]
-
-
-def as_json(message: Message) -> bytes:
-    """Encode a response or a ``google.rpc.Status`` as JSON."""
-    if not message.ListFields():  # the usual response
-        return b"{}"
-    return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
 
 
 def _info(status: status_pb2.Status) -> error_details_pb2.ErrorInfo:

@@ -1,14 +1,23 @@
 """Walks through a JSON document and finds its values without parsing them. Does no I/O.
 
 A JSON parser handles a whole document in one step, during which it holds the GIL, and its result
-can take thirty times the document's size. With this module, an export is parsed one log record at a
-time.
+can take thirty times the document's size. With this module, a request is parsed one log record at a
+time::
+
+    cursor = JsonCursor(b'{"lines": [{"a": 1}, {"a": 2}]}')
+    for name in cursor.names():       # "lines"
+        for _ in cursor.elements():
+            text = cursor.value()     # {"a": 1}, and then {"a": 2}
+    cursor.end()
 """
 
 import json
 import re
 from collections.abc import Iterator
 from functools import cache
+
+#: The limit of one value that a caller parses in one step, such as a log record or its labels.
+PARSED_BYTES_MAX = 4 * 1024 * 1024
 
 # Each pattern has bounded repetitions, so that one match never holds the GIL for long.
 _SPACE = re.compile(rb"[ \t\r\n]{1,65536}+")

@@ -5,11 +5,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_to_wire import UnknownField, message_bytes
 
-# The limit of one record, resource or scope, which is parsed in one step.
-PARSED_BYTES_MAX = 4 * 1024 * 1024
 # Python cannot convert messages of any depth. This is deeper than the 100 levels that Protobuf's
 # parser allows, so the broker replaces every value that was pruned here, and warns of it.
 _DEPTH_MAX = 104

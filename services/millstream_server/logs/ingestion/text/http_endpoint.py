@@ -13,8 +13,9 @@ from millstream.transport.header_fields import Fields
 from millstream.v1.line_service_pb2 import WriteLinesResponse
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import compression_of
+from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
-from millstream_server.logs.ingestion.text.upload import BODY_BYTES_MAX, request_of, too_large
+from millstream_server.logs.ingestion.text.upload import request_of, too_large
 from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.routes import HttpError, Route

@@ -7,17 +7,12 @@ from operator import attrgetter
 
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream.v1.line_service_pb2 import (
-    PushStreamsRequest,
-    PushStreamsResponse,
-    WriteLinesRequest,
-    WriteLinesResponse,
-)
+from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
-from millstream_server.logs.ingestion.loki.reports import PushReports
+from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
@@ -34,15 +29,12 @@ _ON_LOOP_BYTES_MAX = 256 * 1024
 _ENTRY_BYTES_MIN = 256
 
 
-class LineServicer:
-    """Serves `LineService`."""
+class UploadServicer:
+    """Serves `WriteLines`."""
 
-    def __init__(
-        self, store: LineStore, checker: Converter, registry: CollectorRegistry, pushes: PushReports
-    ) -> None:
-        self._pushes = pushes
+    def __init__(self, store: LineStore, decoder: Converter, registry: CollectorRegistry) -> None:
         self._store = store
-        self._checker = checker
+        self._decoder = decoder
         entries = Counter(
             "millstream_uploaded_entries",
             "Log entries in successful requests to /v1/lines, by result: stored or rejected.",
@@ -58,7 +50,7 @@ class LineServicer:
         if len(body) <= _ON_LOOP_BYTES_MAX and not (compression_of(body) or may_be_array(body)):
             text = upload.checked_text(body)
         else:
-            text = await self._checker.request(upload.checked_text, body, slow=True)
+            text = await self._decoder.request(upload.checked_text, body, slow=True)
         # The call holds the body three times: encoded, parsed, and as bytes.
         with self._store.writer(caller, 3 * len(body) + len(text)) as writer:
             # The table of calls has charged only the compressed size.
@@ -69,24 +61,13 @@ class LineServicer:
         self._rejected.inc(response.rejected)
         return response
 
-    async def push_streams(
-        self, request: PushStreamsRequest, caller: Caller
-    ) -> PushStreamsResponse:
-        """Store the lines of a request of Loki's push API. Raises ServiceError."""
-        from millstream_server.logs.ingestion.loki.storing import store_push
-
-        topic = upload.topic_of(request)
-        response = await store_push(request, topic, caller, self._store, self._checker)
-        self._pushes.note_result(caller.address, response)
-        return response
-
 
 class _Writing:
     """One upload in progress."""
 
     def __init__(self, writer: LineWriter, request: WriteLinesRequest, host: str) -> None:
         self._writer = writer
-        self._topic = upload.topic_of(request)
+        self._topic = topic_of(request)
         names = {"host": host, "service": request.service}
         self._headers = {name: value.encode() for name, value in names.items() if value}
         self._key = b"/".join(self._headers.values())

@@ -7,7 +7,7 @@ another way without duplicates.
 from datetime import UTC, tzinfo
 from urllib.parse import parse_qsl
 
-from millstream.v1.line_service_pb2 import PushStreamsRequest, WriteLinesRequest
+from millstream.v1.line_service_pb2 import WriteLinesRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.encodings import is_binary
@@ -18,12 +18,10 @@ from millstream_server.logs.ingestion.text.json_array import (
 )
 from millstream_server.runtime.text.time_zones import zone_named
 
-BODY_BYTES_MAX = 15 * 1024 * 1024
 TEXT_BYTES_MAX = 64 * 1024 * 1024
 # Every record repeats its key and headers, so a small upload could otherwise fill a disk.
 LINES_MAX = 1_000_000
 
-_DEFAULT_TOPIC = "logs"
 _PARAMETERS = ("topic", "service", "host", "timezone")
 _PARAMETER_BYTES_MAX = 255
 _SLICE_BYTES = 256 * 1024
@@ -55,11 +53,6 @@ def request_of(query: bytes) -> WriteLinesRequest:
     # In a query, the sign of +02:00 stands for a space.
     request.timezone = request.timezone.replace(" ", "+")
     return request
-
-
-def topic_of(request: WriteLinesRequest | PushStreamsRequest) -> str:
-    """Return the topic that a request writes to."""
-    return request.topic or _DEFAULT_TOPIC
 
 
 def check_parameters(request: WriteLinesRequest) -> None:

@@ -16,9 +16,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp import json_export
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.export import LogExports
-from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
-from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX, JsonMessages
+from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import Layout
 from millstream_server.logs.ingestion.otlp.log_records import (

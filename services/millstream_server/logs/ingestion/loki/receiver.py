@@ -1,0 +1,70 @@
+"""The row and the HTTP route of Loki's push API.
+
+The modules that serve a push are imported by the first push, because many nodes never receive one.
+"""
+
+from prometheus_client import CollectorRegistry
+
+from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
+from millstream_server.logs.ingestion.line_service import (
+    line_service_with,
+    register_unserved,
+    topic_of,
+)
+from millstream_server.logs.ingestion.loki.reports import PushReports
+from millstream_server.logs.ingestion.writer import LineStore
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.table import ApiCounters, CallTable
+from millstream_server.runtime.web.call import WebCall, WebContext
+from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.routes import Route
+
+_METHOD = "PushStreams"
+_PUSH_PATH = "/loki/api/v1/push"
+
+
+class PushServicer:
+    """Serves `PushStreams`."""
+
+    def __init__(self, store: LineStore, decoder: Converter, reports: PushReports) -> None:
+        self._store = store
+        self._decoder = decoder
+        self._reports = reports
+
+    async def push_streams(
+        self, request: PushStreamsRequest, caller: Caller
+    ) -> PushStreamsResponse:
+        """Store the lines of a push, and count them. Raises ServiceError."""
+        from millstream_server.logs.ingestion.loki.storing import store_push
+
+        response = await store_push(request, topic_of(request), caller, self._store, self._decoder)
+        self._reports.note_result(caller.address, response)
+        return response
+
+
+LOKI_PUSH_SERVICE = line_service_with(
+    _METHOD, PushServicer.push_streams, api="push_streams", http_path=_PUSH_PATH
+)
+
+
+class LokiReceiver:
+    """Receives pushes on all listeners of a node. Implements ``ProtocolReceiver``."""
+
+    def __init__(self, registry: CollectorRegistry, decoder: Converter) -> None:
+        self._decoder = decoder
+        self._reports = PushReports(registry)
+        self.routes = [Route(_PUSH_PATH, {b"POST": self._post})]
+
+    def register(self, table: CallTable) -> None:
+        """Reject pushes, until ``accept`` is called."""
+        register_unserved(table, LOKI_PUSH_SERVICE)
+
+    def accept(self, table: CallTable, store: LineStore, counters: ApiCounters) -> None:
+        """Store pushed lines."""
+        table.add(LOKI_PUSH_SERVICE, PushServicer(store, self._decoder, self._reports), counters)
+
+    async def _post(self, context: WebContext) -> None:
+        from millstream_server.logs.ingestion.loki.http_endpoint import PushTranslation
+
+        translation = PushTranslation(context, self._reports)
+        await WebCall(context, LOKI_PUSH_SERVICE.path(_METHOD), translation).run()

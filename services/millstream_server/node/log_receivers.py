@@ -1,0 +1,60 @@
+"""The table of the ingestion protocols that a node serves on its gRPC ports.
+
+To add a protocol, give it a folder in ``logs/ingestion`` with a ``ProtocolReceiver``, and add a row
+to ``LogReceivers``.
+"""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from prometheus_client import CollectorRegistry
+
+from millstream_server.logs.ingestion.loki.receiver import LokiReceiver
+from millstream_server.logs.ingestion.text.receiver import TextReceiver
+from millstream_server.logs.ingestion.writer import LineStore
+from millstream_server.runtime.rpc.table import ApiCounters, CallTable
+from millstream_server.runtime.web.call import WebContext
+from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.routes import Route
+
+
+class ProtocolReceiver(Protocol):
+    """Connects one ingestion protocol to all listeners of a node."""
+
+    @property
+    def routes(self) -> Sequence[Route[WebContext]]:
+        """The HTTP routes. Each translates its request to a call in the node's table of calls."""
+
+    def register(self, table: CallTable) -> None:
+        """Reject the protocol's calls with an explanation. Every node calls this."""
+
+    def accept(self, table: CallTable, store: LineStore, counters: ApiCounters) -> None:
+        """Serve the protocol's calls. Only a broker calls this, after ``register``."""
+
+
+class LogReceivers:
+    """The receivers of one node. Call ``close`` when the node stops."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        # The protocols share one thread, because a small body may expand to the largest size.
+        self._decoder = Converter(class_bounds_bytes=())
+        self._receivers: Sequence[ProtocolReceiver] = (
+            TextReceiver(registry, self._decoder),
+            LokiReceiver(registry, self._decoder),
+        )
+        #: The HTTP routes of all protocols.
+        self.routes = [route for receiver in self._receivers for route in receiver.routes]
+
+    def register(self, table: CallTable) -> None:
+        """Reject the calls of all protocols, until ``accept`` is called."""
+        for receiver in self._receivers:
+            receiver.register(table)
+
+    def accept(self, table: CallTable, store: LineStore, counters: ApiCounters) -> None:
+        """Store the lines that arrive over any protocol."""
+        for receiver in self._receivers:
+            receiver.accept(table, store, counters)
+
+    def close(self) -> None:
+        """Stop the thread that decodes bodies."""
+        self._decoder.close()
