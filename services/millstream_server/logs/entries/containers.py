@@ -1,4 +1,8 @@
-"""Takes the lines of containers out of their wrappers."""
+"""Takes the lines of containers out of their wrappers.
+
+For example, CRI's ``2026-01-05T10:20:30Z stderr F no stock`` holds the line ``no stock``, which
+gets the header ``stream=stderr``.
+"""
 
 import re
 from collections.abc import Hashable
@@ -33,7 +37,9 @@ def container_line(text: str) -> Wrapped | None:
     layer = unwrap(text)
     if layer is None or layer.inner is None:
         return None
-    name, fields, inner = layer.format.name, layer.fields, layer.inner
+    name = layer.format.name
+    fields = layer.fields
+    inner = layer.inner
     if name in ("compose", "kubectl") and text.endswith(inner):
         prefix = text[: len(text) - len(inner)]
         return Wrapped(prefix.rstrip(), inner, prefix)

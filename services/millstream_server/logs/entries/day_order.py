@@ -22,10 +22,12 @@ def is_day_first(text: str, zone: tzinfo, now_ms: int) -> bool | None:
     last line that has the time ``now_ms`` in only one order."""
     if not needs_day_order(text):
         return None
-    lines, now_ns = list(filter(needs_day_order, text.split("\n"))), now_ms * 1_000_000
+    lines = list(filter(needs_day_order, text.split("\n")))
+    now_ns = now_ms * 1_000_000
     for line in filter(_UNAMBIGUOUS.search, lines):
         time = TIME.search(line)
-        if time and (date := _UNAMBIGUOUS.match(time[0])) and line_time_ns(line, zone, now_ns):
+        date = _UNAMBIGUOUS.match(time[0]) if time else None
+        if date and line_time_ns(line, zone, now_ns):
             return bool(date["day"])
     orders = [
         order

@@ -57,7 +57,8 @@ class Decompressor:
             data = self._start = self._start + data
             if len(data) < MAGIC_BYTES and b"\n" not in data:
                 return
-            self._start, self.compression = None, compression_of(data)
+            self._start = None
+            self.compression = compression_of(data)
         if self.compression is None:
             yield data
             return
@@ -69,9 +70,11 @@ class Decompressor:
 
     def finish(self) -> bytes:
         """Return the bytes of a very short stream. Raises CorruptInputError."""
-        rest, self._start = self._start or b"", None
-        if name := self.compression if self._decoder else compression_of(rest):
-            raise CorruptInputError(f"the {name} data is incomplete")
+        rest = self._start or b""
+        self._start = None
+        unfinished = self.compression if self._decoder else compression_of(rest)
+        if unfinished:
+            raise CorruptInputError(f"the {unfinished} data is incomplete")
         return rest
 
     def _decode(self, compression: str, data: bytes) -> Iterator[bytes]:
@@ -86,7 +89,8 @@ class Decompressor:
             if piece:
                 yield piece
             if decoder.eof:
-                data, self._decoder = decoder.unused_data, None
+                data = decoder.unused_data
+                self._decoder = None
                 continue
             data = getattr(decoder, "unconsumed_tail", b"")  # The other decoders keep their input.
             if not (piece or data):

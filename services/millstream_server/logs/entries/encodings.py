@@ -33,7 +33,8 @@ def encoding_of(start: bytes) -> str:
         if start.startswith(mark):
             return encoding
     sample = start[:_SAMPLE_BYTES]
-    even, odd = sample[::2].count(0), sample[1::2].count(0)
+    even = sample[::2].count(0)
+    odd = sample[1::2].count(0)
     if max(even, odd) > max(1, len(sample) // 10, 8 * min(even, odd)):
         return "utf-16-le" if odd > even else "utf-16-be"
     return UTF_8

@@ -1,4 +1,12 @@
-"""Opens the lines of syslog files and the journal, so that a stack trace can be joined."""
+"""Opens the lines of syslog files and the journal, so that a stack trace can be joined.
+
+These sources put an *envelope* around every line of a process, including each frame of a trace::
+
+    Jan  5 10:20:30 web cart[7]: shop.NoStockException: tea
+    Jan  5 10:20:30 web cart[7]: #011at shop.Cart.pay(Cart.java:3)
+
+The joined entry keeps the first envelope, and has both messages inside it.
+"""
 
 import json
 import re

@@ -256,7 +256,8 @@ class Joiner:
         return first is not None and first.fields.get("pid") == part.fields.get("pid")
 
     def _enter(self, trace: _Trace) -> bool:
-        self._trace, self._free_lines = trace, 0
+        self._trace = trace
+        self._free_lines = 0
         return True
 
 

@@ -43,13 +43,12 @@ class LineSplitter:
         if len(held) > self._bytes_max + 4:
             lines += self._take_lines("\r", self.encoding)
         while len(held) > self._bytes_max + 4:
-            lines.append(self._take(self._piece_bytes(self.encoding), self.encoding))
-            offset, text = lines[-1]
+            offset, text = self._take(self._piece_bytes(self.encoding), self.encoding)
+            lines.append((offset, text))
             self.splits += bool(text)
             if text or offset in self.split_ids:
-                self.split_ids[self.offset] = self.split_ids.setdefault(
-                    offset, self._ids.at(offset)
-                )
+                split_id = self.split_ids.setdefault(offset, self._ids.at(offset))
+                self.split_ids[self.offset] = split_id
         return lines
 
     def finish(self) -> list[NumberedLine]:
@@ -64,7 +63,8 @@ class LineSplitter:
         width = len(separator)
         data = bytes(self._held)
         rows = data.split(separator)[:-1] if width == 1 else _split_aligned(data, separator)
-        lines, offset = [], self.offset
+        lines = []
+        offset = self.offset
         for row in rows:
             lines.append(
                 (offset, self._decode(row, offset, encoding).lstrip(_PADDING).rstrip("\r"))
@@ -101,7 +101,9 @@ class LineSplitter:
 
 def _split_aligned(data: bytes, separator: bytes) -> list[bytes]:
     """Return the complete rows, ignoring a separator that spans two code units."""
-    rows, start, at = [], 0, -1
+    rows = []
+    start = 0
+    at = -1
     while (at := data.find(separator, at + 1)) >= 0:
         if at % len(separator) == 0:
             rows.append(data[start:at])

@@ -1,4 +1,17 @@
-"""Converts the uncompressed bytes of one source to entries, in the order of their first lines."""
+"""Converts the uncompressed bytes of one source to entries, in the order of their first lines.
+
+An *entry* is the unit that is stored as a record: one line, or a line with its stack trace. These
+four lines of a container's log become two entries, each with the header ``stream=stderr``::
+
+    2026-01-05T10:20:30Z stderr F ERROR cannot pay
+    2026-01-05T10:20:30Z stderr F shop.NoStockException: tea
+    2026-01-05T10:20:30Z stderr F     at shop.Cart.pay(Cart.java:3)
+    2026-01-05T10:20:31Z stderr F INFO retrying
+
+``lines`` splits and decodes the bytes, ``containers`` and ``envelopes`` remove the wrappers,
+``joining`` decides which lines belong together, and ``timeline`` supplies the timestamps. Only the
+next line shows that an entry is complete, so the reader holds the last entry of each stream.
+"""
 
 from collections import deque
 from collections.abc import Hashable, Iterable
@@ -84,7 +97,9 @@ class _Draft:
 
     def open_envelope(self, envelope: Envelope) -> None:
         """Replace the only line by its message, in the stream of its sender."""
-        self.envelope, self.stream, self.lines = envelope, envelope.sender, [envelope.message]
+        self.envelope = envelope
+        self.stream = envelope.sender
+        self.lines = [envelope.message]
 
 
 class EntryReader:
@@ -184,7 +199,8 @@ class EntryReader:
         portion = "\n".join(map(itemgetter(1), lines))
         self._timeline.preview(portion, now_ms)
         has_traces = bool(self._traces) or may_have_trace(portion)
-        read_time, split_ids = self._timeline.read, self._splitter.split_ids
+        read_time = self._timeline.read
+        split_ids = self._splitter.split_ids
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
             if split_ids:
@@ -205,9 +221,11 @@ class EntryReader:
             if not (draft and _are_close(draft, line)) or len(self._traces) > _TRACES_MAX:
                 self._open.pop(sender, None)
                 self._traces.remove(sender)
-        if (envelope := envelope_of(text)) is None:
+        envelope = envelope_of(text)
+        if envelope is None:
             return False
-        sender, is_trace = envelope.sender, is_trace_line(envelope.message)
+        sender = envelope.sender
+        is_trace = is_trace_line(envelope.message)
         if sender not in self._traces:
             if not is_trace:
                 return False
@@ -218,7 +236,9 @@ class EntryReader:
         self._add(line)
         if self._open.get(sender) is line and not is_trace and len(line.lines) == 1:
             self._traces.remove(sender)
-            line.stream, line.envelope, line.lines = None, None, [text]
+            line.stream = None
+            line.envelope = None
+            line.lines = [text]
             self._open[None] = self._open.pop(sender)
         return True
 
@@ -276,12 +296,15 @@ class EntryReader:
         joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
             line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
-            line.offset, line.envelope = draft.last_offset, draft.last_envelope
+            line.offset = draft.last_offset
+            line.envelope = draft.last_envelope
             return False
         if not joiner.accepts(text, self._states_time(line)):
             return False
         draft.lines.append(draft.blank_lines + text)
-        draft.size, draft.blank_lines, draft.last_offset = size, "", line.offset
+        draft.size = size
+        draft.blank_lines = ""
+        draft.last_offset = line.offset
         draft.last_envelope = line.envelope
         draft.tentative = (*draft.tentative, line) if joiner.awaits_frame else ()
         return True
@@ -293,7 +316,8 @@ class EntryReader:
         return self._timeline.states_time(draft.lines[0], draft.arrived_ms)
 
     def _take(self, now_ms: int) -> list[Entry]:
-        drafts, taken = self._drafts, []
+        drafts = self._drafts
+        taken = []
         while drafts:
             draft = drafts[0]
             if self._open.get(draft.stream) is draft:

@@ -1,4 +1,9 @@
-"""Gives each entry of one source a timestamp, using the entries around it."""
+"""Gives each entry of one source a timestamp, using the entries around it.
+
+A line alone is often not enough. An entry without a time inherits that of the entry before it, if
+both arrived together. When daylight saving time ends, the local time 02:10 occurs twice. A line
+with that time belongs to the second pass if it follows a line of 02:55.
+"""
 
 from datetime import datetime, timezone, tzinfo
 
@@ -33,7 +38,8 @@ class Timeline:
         """Learn the order of day and month from the lines that are read next."""
         if not self._knows_day_order:
             order = is_day_first(text, self._zone, now_ms)
-            self._day_first, self._knows_day_order = bool(order), order is not None
+            self._day_first = bool(order)
+            self._knows_day_order = order is not None
 
     def read(self, text: str, now_ms: int) -> int | None:
         """Return the time that a line states, or None."""
@@ -43,7 +49,10 @@ class Timeline:
             self._has_format = True
         elif not self._has_format:
             time_ns = unformatted_time_ns(text, self._zone, now_ns, self._day_first)
-        if time_ns is None or not 0 < (time_ms := time_ns // _NS_PER_MS) < _TIME_MS_MAX:
+        if time_ns is None:
+            return None
+        time_ms = time_ns // _NS_PER_MS
+        if not 0 < time_ms < _TIME_MS_MAX:
             return None
         if time_ms // 60_000 != self._minute:
             self._minute = time_ms // 60_000
@@ -75,7 +84,8 @@ class Timeline:
         guessed = 0
         for time_ms, arrived_ms in zip(times, arrivals, strict=True):
             if time_ms is not None:
-                self._last_ms, self._last_arrived_ms = time_ms, arrived_ms
+                self._last_ms = time_ms
+                self._last_arrived_ms = arrived_ms
                 if guessed:
                     _limit_last(completed, guessed, time_ms)
                     guessed = 0

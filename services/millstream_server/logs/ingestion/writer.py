@@ -52,7 +52,8 @@ _PERMANENT_FOR_A_RECORD = frozenset(
 _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
 # The most that tags, lengths and the timestamp add to a record and to a header in a `Publish`.
-_RECORD_FRAMING_BYTES, _HEADER_FRAMING_BYTES = 26, 15
+_RECORD_FRAMING_BYTES = 26
+_HEADER_FRAMING_BYTES = 15
 
 
 def _unavailable(error: ServiceError) -> ServiceError:
@@ -189,7 +190,8 @@ class LineWriter:
 
     async def target(self, source: Source) -> Target | ServiceError:
         """Return a source's target, or the permanent error with which to ``reject`` its lines."""
-        name, store = source.topic, self._store
+        name = source.topic
+        store = self._store
         if name not in self._topics:
             try:
                 await self._caller.access.check(topics([name]))
@@ -198,7 +200,8 @@ class LineWriter:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:
                     raise _unavailable(error) from None
                 self._topics[name] = without_tracebacks(error)
-        if isinstance(topic := self._topics[name], ServiceError):
+        topic = self._topics[name]
+        if isinstance(topic, ServiceError):
             return topic
         partition = store.publisher.partition_for(topic, source.key)
         return Target(source, partition, settings(topic.configs, store.topic_defaults))
@@ -238,7 +241,8 @@ class LineWriter:
             and self._are_in_bounds(target, timestamps_ms)
         ):
             self._extend(target, lines, timestamps_ms, size)
-        elif middle := len(lines) // 2:
+        elif len(lines) > 1:
+            middle = len(lines) // 2
             await self.add_all(target, lines[:middle], timestamps_ms[:middle])
             await self.add_all(target, lines[middle:], timestamps_ms[middle:])
         else:
@@ -266,7 +270,8 @@ class LineWriter:
             raise ServiceError(Reason.INVALID_REQUEST, violation)
 
     def _are_in_bounds(self, target: Target, timestamps_ms: Sequence[int | None]) -> bool:
-        if (bounds := target.settings.timestamp_bounds) is None:
+        bounds = target.settings.timestamp_bounds
+        if bounds is None:
             return True
         now_ms = self._store.clock.wall_ms()
         return not any(bounds.violation(time, now_ms) for time in timestamps_ms if time is not None)
@@ -284,8 +289,10 @@ class LineWriter:
         timestamps_ms: Sequence[int | None],
         size: int,
     ) -> None:
-        source, count = target.source, len(values)
-        if (lines := self._portion.get((source.topic, target.partition))) is None:
+        source = target.source
+        count = len(values)
+        lines = self._portion.get((source.topic, target.partition))
+        if lines is None:
             lines = self._portion[source.topic, target.partition] = Lines()
         lines.values += values
         lines.timestamps_ms += timestamps_ms
@@ -296,7 +303,8 @@ class LineWriter:
         self._portion_bytes += size
 
     async def _flush(self) -> None:
-        portion, self._portion = self._portion, {}
+        portion = self._portion
+        self._portion = {}
         self._portion_records = self._portion_bytes = 0
         calls = [self._publish(*partition, records) for partition, records in portion.items()]
         await (calls[0] if len(calls) == 1 else results_of(calls))

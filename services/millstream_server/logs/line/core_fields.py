@@ -1,4 +1,10 @@
-"""Splits a line into its core fields and its other fields, so that readers need not parse it."""
+"""Splits a line into its core fields and its other fields, so that readers need not parse it.
+
+The *core fields*, such as the time, the level and the message, have the same name and notation for
+every format. The line ``{"ts": 1769860800, "lvl": "warn", "msg": "no stock", "item": "tea"}`` has
+the time ``2026-01-31T12:00:00Z``, the level ``WARNING`` and the message ``no stock``. Its other
+fields are ``{"item": "tea"}``, because a member that supplies a core field is not shown twice.
+"""
 
 import re
 from collections.abc import Callable
@@ -55,7 +61,8 @@ def _time(value: _Value) -> str | None:
             return text
     except ValueError:
         pass
-    if (time_ns := zoned_time_ns(text)) is None or not 0 <= time_ns < 1 << 63:
+    time_ns = zoned_time_ns(text)
+    if time_ns is None or not 0 <= time_ns < 1 << 63:
         return None
     seconds, rest_ns = divmod(time_ns, SECOND_NS)
     fraction = f".{rest_ns:09}".rstrip("0").rstrip(".")
@@ -109,9 +116,11 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     parts = line.message_and_trace()
     if parts and "exception" not in core and core.get(MESSAGE) == line.messages()[0]:
         core[MESSAGE], core["exception"] = parts
-    if (level := level_name(line, LEVEL)) is not None:
+    level = level_name(line, LEVEL)
+    if level is not None:
         core[LEVEL.name] = _text(level)
-    if (rank := line_rank(line, LEVEL)[0]) is not None:
+    rank, _ = line_rank(line, LEVEL)
+    if rank is not None:
         core["standard_level"] = LEVELS[rank][0].upper()
     if request_id := _REQUEST_ID.first_text(line):
         core[_REQUEST_ID.name] = _text(request_id)
@@ -142,7 +151,8 @@ def shown_layers(line: Line) -> list[Layer]:
     """
     if line.json and "level" in line.own_fields and not _FIELD_SYNTAX.search(line.free_text):
         return [line.json]  # the usual case
-    layers, rank = line.layers, None
+    layers = line.layers
+    rank = None
     for index, layer in enumerate(layers[1:]):
         if rank is None and not layers[index].format.is_wrapper:
             rank = layer_rank(layers[index])
@@ -176,7 +186,8 @@ def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | No
         for value, path in field.locate_in(layer.fields):
             if value is None or path is None or type(value) is dict:
                 continue
-            if (converted := convert(value)) is None:
+            converted = convert(value)
+            if converted is None:
                 if name == "time" and _repeats(as_text(value), timestamp_ms):
                     _remove(other, path)
                 continue
@@ -223,7 +234,8 @@ def _remove(fields: Fields, path: tuple[str, ...]) -> None:
         _remove(inner, path[1:])
         if inner:
             return
-    elif type(values := fields[key]) is Repeated:
+    elif type(fields[key]) is Repeated:
+        values = fields[key]
         fields[key] = values[1] if len(values) == 2 else values[1:]
         return
     del fields[key]

@@ -1,4 +1,12 @@
-"""Finds the type, message and innermost frame of an exception, and of its root cause."""
+"""Finds the type, message and innermost frame of an exception, and of its root cause.
+
+It reads the stack traces of Python, Go, Java, JavaScript and .NET. This text has the type
+``shop.NoStockException``, the message ``tea`` and the frame ``shop.Cart.pay (Cart.java)``::
+
+    shop.NoStockException: tea
+        at shop.Cart.pay(Cart.java:3)
+        at shop.Main.main(Main.java:9)
+"""
 
 import re
 from collections.abc import Iterator
@@ -64,7 +72,9 @@ def exceptions_in(text: str) -> list[Raised]:
 def _python(lines: list[str]) -> list[Raised]:
     found: list[Raised] = []
     frames: list[Frame] = []
-    last, expects_heading, previous = 0, False, ""
+    last = 0
+    expects_heading = False
+    previous = ""
     for line in filter(None, lines):
         margin = _GROUP_MARGIN.match(line)
         content = line[margin.end() :] if margin else line
@@ -80,7 +90,8 @@ def _python(lines: list[str]) -> list[Raised]:
             if not margin or len(margin[1]) <= _TOP_GROUP_INDENT:
                 last = len(found)
             found.append(Raised(heading[1], heading[2] or "", *origin_of(frames[::-1])))
-            frames, expects_heading = [], False
+            frames = []
+            expects_heading = False
         previous = content
     causes = [
         raised

@@ -1,4 +1,16 @@
-"""A record as a log line, and the places in which the name of a field is looked up."""
+"""A record as a log line, and the places in which the name of a field is looked up.
+
+A query names a field without knowing the format of a line. ``Field("status")`` finds 502 in each of
+these lines::
+
+    {"message": "no stock", "status": 502}                       a member
+    {"message": "no stock", "attributes": {"status": 502}}       a member of an object in NESTED
+    ::1 - - [31/Jan/2026:12:00:00 +0000] "GET / HTTP/1.1" 502 0  a group of a text format
+    call failed (status=502)                                     a pair in the text
+
+It also looks in the record's *envelope*, which is its key and its headers. A core field has
+aliases: ``Field("level")`` finds ``severity`` in a line without ``level``.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -87,7 +99,9 @@ class Line:
         try:
             fields = parse_object(self.text)
         except RecursionError:
-            fields, self.is_too_deep, self._layers = None, True, []
+            fields = None
+            self.is_too_deep = True
+            self._layers = []
         #: The outermost layer, if the value is a JSON object.
         self.json = None if fields is None else object_layer(fields)
         self._outermost = self.json
@@ -139,9 +153,11 @@ class Line:
         if "\n" not in self.free_text or self.own_fields:
             return ()
         whole = self.messages()[0]
-        if (trace := stack_trace_in(whole)) and (message := whole.removesuffix(trace).rstrip()):
-            return message, trace
-        return ()
+        trace = stack_trace_in(whole)
+        if not trace:
+            return ()
+        message = whole.removesuffix(trace).rstrip()
+        return (message, trace) if message else ()
 
     def texts(self) -> Iterator[str]:
         """Yield the texts in which words are searched: every value of a JSON object or else the
@@ -236,7 +252,8 @@ class Field:
             nested = fields.get(key)
             if nested and not (type(nested) is dict and self.keys.isdisjoint(nested)):
                 roots.append((nested, (key,)))
-        if type(body := fields.get(MESSAGE)) is dict:  # a structured body of OTLP
+        body = fields.get(MESSAGE)
+        if type(body) is dict:  # a structured body of OTLP
             roots.append((body, (MESSAGE,)))
         found: list[Located] = []
         for name, keys in self._names_and_keys if roots else ():
@@ -278,7 +295,8 @@ class Field:
     def _locate(self, line: Line, *, every_reading: bool) -> list[Located]:
         if self.name == _TOPIC:
             return [(line.topic, ())]
-        found = self.locate_in(own) if (own := line.own_fields) else []
+        own = line.own_fields
+        found = self.locate_in(own) if own else []
         is_named = self.may_be_named_in(line.free_text)
         # Most texts cannot add a value, and need not be parsed.
         if is_named or (line.json and not own) or (self._marks and not _has_value(found)):
@@ -415,7 +433,8 @@ def _locate_in(root: Any, root_path: tuple[str, ...], name: str) -> list[Located
         elif type(value) is dict:
             dot = -1
             while (dot := rest.find(".", dot + 1)) >= 0:
-                if (key := rest[:dot]) in value:
+                key = rest[:dot]
+                if key in value:
                     pending.append((value[key], _extended(path, key), rest[dot + 1 :]))
             if rest in value:
                 pending.append((value[rest], _extended(path, rest), None))

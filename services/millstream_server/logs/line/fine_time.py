@@ -1,4 +1,8 @@
-"""Finds the time by which the lines of one millisecond are sorted. No I/O."""
+"""Finds the time by which the lines of one millisecond are sorted. No I/O.
+
+A record's timestamp has only milliseconds. If it is 12:00:00.123 and the line states
+``12:00:00.123456``, the line sorts 456,000 nanoseconds after the timestamp.
+"""
 
 import re
 from datetime import UTC

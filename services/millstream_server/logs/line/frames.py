@@ -40,10 +40,13 @@ def origin_of(frames: Iterable[Frame]) -> tuple[str, str]:
     so a library's frame is the next best choice."""
     outer = iter(frames)
     innermost = next(outer, Frame("", ""))
-    own, own_distance = innermost, _RUNTIME
+    own = innermost
+    own_distance = _RUNTIME
     for frame in chain([innermost], outer):
-        if (distance := _distance(frame)) < own_distance:
-            own, own_distance = frame, distance
+        distance = _distance(frame)
+        if distance < own_distance:
+            own = frame
+            own_distance = distance
         if distance == _APPLICATION:
             break
     return innermost.label, "" if own is innermost else own.label

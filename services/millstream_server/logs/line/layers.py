@@ -82,13 +82,15 @@ def texts_with_layers(messages: Collection[str]) -> list[str]:
 
 def layers_from(outermost: Layer | None) -> list[Layer]:
     """Return a layer and those within it, the outermost first."""
-    layers, layer = [], outermost
+    layers: list[Layer] = []
+    layer = outermost
     while layer is not None:
         layers.append(layer)
         if not layer.inner or len(layers) == LAYERS_MAX:
             break
         text = visible_text(layer.inner)
-        outer, layer = layer, recognize(text)
+        outer = layer
+        layer = recognize(text)
         if layer is None and outer.format.is_wrapper and outer.rank is None:
             layer = _after_time(outer, text)
         if layer and layer.format.is_wrapper and not _may_hold(outer, layer):
@@ -108,7 +110,8 @@ def by_precedence(layers: list[Layer]) -> list[Layer]:
 
 def _after_time(wrapper: Layer, text: str) -> Layer | None:
     """Find the level in a text such as ``[main] ERROR no stock``, whose time is in its wrapper."""
-    if type(time := wrapper.fields.get("time")) is not str:
+    time = wrapper.fields.get("time")
+    if type(time) is not str:
         return None
     layer = _text_layer(f"[{time}] {text}", only_wrappers=False)
     level = layer.fields.get("level") if layer else None
@@ -165,7 +168,8 @@ def _lifted_layer(row: JsonFormat, fields: dict[str, Any]) -> Layer | None:
 
 def _with_message(row: Format, fields: dict[str, Any]) -> Layer:
     for key in MESSAGE_KEYS:
-        if type(message := fields.get(key)) is str:
+        message = fields.get(key)
+        if type(message) is str:
             return Layer(row, fields, message, key)
     return Layer(row, fields)
 
@@ -187,7 +191,8 @@ def _json_layer(text: str) -> Layer | None:
 
 
 def _logfmt_layer(text: str) -> Layer | None:
-    if (fields := parse_logfmt(text)) is None:
+    fields = parse_logfmt(text)
+    if fields is None:
         return None
     layer = _with_message(LOGFMT, fields)
     return layer if layer.inner else None
@@ -203,7 +208,8 @@ def _text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
                 fields = parse_pairs(found["_pairs"])[0] | fields
             inner = fields.pop(MESSAGE, None) or text[found.end() :]
             if "_json" in pattern.groupindex and found["_json"]:
-                if (members := _json_layer(found["_json"])) is None:
+                members = _json_layer(found["_json"])
+                if members is None:
                     continue
                 fields = gathered([*fields.items(), *members.fields.items()])
             rank = _rank(row.name, found[row.codes.group]) if row.codes else None

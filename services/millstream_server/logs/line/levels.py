@@ -1,4 +1,9 @@
-"""Determines the level of a line."""
+"""Determines the level of a line.
+
+A level's *rank* is its index in ``LEVELS``, so that ``warn``, ``WARNING`` and pino's 40 compare as
+equal. A line may have several candidates, and the most reliable one applies. For example,
+``<14>Jan 31 12:00:00 web cart: ERROR no stock`` is an error, although its syslog priority is info.
+"""
 
 from collections.abc import Collection, Iterator
 from itertools import groupby
@@ -39,7 +44,7 @@ DEFAULT_LEVEL_KEYS = [key for row, _ in _DEFAULTS for key in row.keys]
 class Sign(NamedTuple):
     """Evidence of a level in lower-case stored bytes."""
 
-    #: The mark of a format.
+    #: The ``mark`` of a format: a literal that every line of the format contains.
     gate: bytes
     #: A regular expression that every line of this format with such a level matches.
     pattern: bytes
@@ -82,16 +87,17 @@ def line_rank(line: Line, field: Field) -> tuple[int | None, str]:
         candidates = _candidates(line)
     else:
         candidates = ((rank_of(text), text) for text in field.texts(line))
-    for candidate in candidates:
-        if candidate[0] is not None:
-            return candidate
+    for rank, text in candidates:
+        if rank is not None:
+            return rank, text
     return None, ""
 
 
 def level_name(line: Line, field: Field) -> str | None:
     """Return the name under which a line's level is shown and counted, if it has a level. A custom
     level keeps its name."""
-    if type(name := line.own_fields.get(field.name)) is str and name[:1].isalpha():
+    name = line.own_fields.get(field.name)
+    if type(name) is str and name[:1].isalpha():
         return usual_name(name)
     rank, text = line_rank(line, field)
     if rank is None:
@@ -107,7 +113,8 @@ def layer_rank(layer: Layer) -> int | None:
 def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
     """Yield the possible levels of a line, the most reliable first. A wrapper's level is late,
     because journald and Docker give the same one to everything that a program prints."""
-    if (outermost := line.outermost) and not outermost.format.is_wrapper:
+    outermost = line.outermost
+    if outermost and not outermost.format.is_wrapper:
         yield from _of_layer(outermost)  # This usually saves parsing the message.
     layers = by_precedence(line.layers)
     for layer in layers:
@@ -123,13 +130,15 @@ def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
 def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
     yield layer.rank, ""
     fields = layer.fields
-    if type(name := fields.get(LEVEL.name)) is str:
+    name = fields.get(LEVEL.name)
+    if type(name) is str:
         yield rank_of(name), name
     found = LEVEL.locate_in(fields, every_alias=True)
     named = _named(found)
     yield from named[:1]
+    _, first_text = named[0] if named else (None, "")
     # Loggers disagree about numbers, so a name beside a number is more reliable.
-    if named and named[0][1].isdigit():
+    if first_text.isdigit():
         yield from _named([(value, path) for value, path in found if path and len(path) == 1])
     is_json = layer.format is JSON or (layer.format.is_wrapper and layer.inner_key)
     body = fields.get("message")
@@ -138,7 +147,7 @@ def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
             number = root.get(key)
             number = number[0] if type(number) is Repeated else number
             if isinstance(number, str | int):
-                yield ranks.get(str(number)), named[0][1] if named else ""
+                yield ranks.get(str(number)), first_text
     yield from named[1:]
     for row, rank in _DEFAULTS:
         if not named and all(map(fields.get, row.keys)):

@@ -77,7 +77,8 @@ def unformatted_time_ns(text: str, zone: tzinfo, reference_ns: int, day_first: b
         if found := TIME.fullmatch(rest):
             time_ns = matched_time_ns(found, zone, reference_ns, day_first)
     elif columns := _EPOCH_AND_DATE.match(text):
-        epoch_ns, noon_ns = int(columns[1]) * SECOND_NS, parse_time_ns(f"{columns[2]} 12:00:00")
+        epoch_ns = int(columns[1]) * SECOND_NS
+        noon_ns = parse_time_ns(f"{columns[2]} 12:00:00")
         if noon_ns and abs(epoch_ns - noon_ns) < 2 * _DAY_NS:
             time_ns = epoch_ns
     return time_ns if time_ns and time_ns < reference_ns + _DAY_NS else None
@@ -89,9 +90,10 @@ def _time_in_layers(
     for layer in layers_from(recognize(text)):
         for value in filter(None, map(layer.fields.get, TIME_KEYS)):
             first = value[0] if type(value) is Repeated else value
-            if isinstance(first, str | int) and (
-                time_ns := parse_time_ns(str(first), zone, reference_ns, day_first)
-            ):
+            if not isinstance(first, str | int):
+                continue
+            time_ns = parse_time_ns(str(first), zone, reference_ns, day_first)
+            if time_ns:
                 return time_ns
     pair = _LATER_PAIR.search(text.partition("\n")[0])
     found = pair and TIME.match(text, pair.end())

@@ -17,7 +17,8 @@ _SEPARATORS = b'\n,;\t &|">'
 def split_point(data: bytes, start: int, end: int) -> int:
     """Return where to split UTF-8 text at or before ``end``, if possible between values."""
     for separator in _SEPARATORS:
-        if (found := data.rfind(separator, max(start + 1, end - _WORD_BYTES_MAX), end - 1)) >= 0:
+        found = data.rfind(separator, max(start + 1, end - _WORD_BYTES_MAX), end - 1)
+        if found >= 0:
             return found + 1
     return next((at for at in range(end, max(start, end - 4), -1) if data[at] & 0xC0 != 0x80), end)
 

@@ -26,9 +26,13 @@ Labels = dict[str, str]
 #: An offset, or an array of offsets.
 _Offsets = TypeVar("_Offsets", bound=Any)
 
-TOPIC, SERVICE_NAME, HOST, DETECTED_LEVEL = "topic", "service_name", "host", "detected_level"
+TOPIC = "topic"
+SERVICE_NAME = "service_name"
+HOST = "host"
+DETECTED_LEVEL = "detected_level"
 EXPORTED_TOPIC = "exported_topic"
-UNKNOWN_SERVICE, UNKNOWN_LEVEL = "unknown_service", "unknown"
+UNKNOWN_SERVICE = "unknown_service"
+UNKNOWN_LEVEL = "unknown"
 #: The suffix for a name that a label already has.
 EXTRACTED = "_extracted"
 #: The labels that come from a field of the line. The text of a pushed line must not split its
@@ -36,7 +40,8 @@ EXTRACTED = "_extracted"
 DERIVED_FROM = {SERVICE_NAME: Field("service"), HOST: Field("host"), DETECTED_LEVEL: LEVEL}
 
 #: Tables of cells have fields with these prefixes, which no stored column can have.
-LABEL_PREFIX, LABEL_OR_METADATA_PREFIX = "\0label:", "\0label or metadata:"
+LABEL_PREFIX = "\0label:"
+LABEL_OR_METADATA_PREFIX = "\0label or metadata:"
 #: In a table of cells, this field exists for the pushed lines.
 PUSHED_FIELD = "\0pushed"
 
@@ -67,9 +72,11 @@ _LEVEL_SPELLINGS = {
     "emergency": "fatal",
 }
 _DERIVED_LENGTH_MAX = 2048
-_MARK = re.compile(rb"([0-9]{1,6}),([0-9]),([0-9]{1,6})")
+_STREAM_HEADER_VALUE = re.compile(rb"([0-9]{1,6}),([0-9]),([0-9]{1,6})")
 _NOT_IN_NAMES = re.compile("[^a-zA-Z0-9_]")
-_CACHED_STREAMS_MAX, _CACHED_LABELS_MAX, _CACHED_LABEL_BYTES_MAX = 1024, 64, 4096
+_CACHED_STREAMS_MAX = 1024
+_CACHED_LABELS_MAX = 64
+_CACHED_LABEL_BYTES_MAX = 4096
 _cached_labels: dict[Headers, Labels] = {}
 
 
@@ -85,26 +92,32 @@ class PushedStream:
         if level != UNKNOWN_LEVEL and LEVEL.header_names.isdisjoint(labels):
             added[LEVEL.name] = level
         self._shared = _encoded((labels | added).items())
-        self._mark = b"%d,%d,%%d" % (len(labels), len(added))
+        self._header_template = b"%d,%d,%%d" % (len(labels), len(added))
 
     def headers(self, nanos: int, metadata: Iterable[tuple[str, str]] = ()) -> Headers:
         """Return the headers of a line whose time is ``nanos`` after its record's timestamp."""
         if not metadata:
-            return (*self._shared, (STREAM_HEADER, self._mark % nanos))
+            return (*self._shared, (STREAM_HEADER, self._header_template % nanos))
         pairs = dict(metadata)
         # Loki keeps the level as metadata, so lines that were exported from it have it there.
         if DETECTED_LEVEL not in self._labels and (level := pairs.pop(DETECTED_LEVEL, "")):
             stream = PushedStream(self._labels | {DETECTED_LEVEL: level})
             return stream.headers(nanos, pairs.items())
-        return (*self._shared, *_encoded(pairs.items()), (STREAM_HEADER, self._mark % nanos))
+        return (
+            *self._shared,
+            *_encoded(pairs.items()),
+            (STREAM_HEADER, self._header_template % nanos),
+        )
 
 
 def split_headers(headers: Headers) -> tuple[Headers | None, Headers]:
     """Return the headers that are labels, or None if the line was not pushed, and those that are
     structured metadata."""
-    if (mark := _mark_in(headers)) is None:
+    stream_header = _parse_stream_header(headers)
+    if stream_header is None:
         return None, headers
-    return headers[: mark[0]], headers[mark[1] : -1]
+    labels_end, metadata_start, _ = stream_header
+    return headers[:labels_end], headers[metadata_start:-1]
 
 
 def without_mark(headers: Headers) -> Headers:
@@ -115,7 +128,9 @@ def without_mark(headers: Headers) -> Headers:
 def pushed_labels(label_headers: Headers, metadata_level: str) -> Labels:
     """Return the labels that a line's headers determine, given the ``pushed_level`` of its
     metadata. The caller may change the result."""
-    if (labels := _cached_labels.get(key := tuple(label_headers))) is None:
+    key = tuple(label_headers)
+    labels = _cached_labels.get(key)
+    if labels is None:
         labels = _decoded_labels(key)
         size = sum(len(name) + len(value or b"") for name, value in key)
         if len(key) <= _CACHED_LABELS_MAX and size <= _CACHED_LABEL_BYTES_MAX:
@@ -132,7 +147,8 @@ def pushed_level(headers: Headers) -> str:
     for name, value in headers:
         if name in _LEVEL_NAMES and value and (not level or name == LEVEL.name):
             text = value.decode("utf-8", "replace")
-            if (rank := rank_of(text)) is not None:
+            rank = rank_of(text)
+            if rank is not None:
                 level = level_label(rank, [text])
     return level
 
@@ -218,7 +234,11 @@ def sanitized(name: str) -> str:
 
 def pushed_nanos(headers: Headers) -> int | None:
     """Return the nanoseconds after the record's timestamp, or None if the line was not pushed."""
-    return None if (mark := _mark_in(headers)) is None else mark[2]
+    stream_header = _parse_stream_header(headers)
+    if stream_header is None:
+        return None
+    _, _, nanos = stream_header
+    return nanos
 
 
 def record_nanos(value: bytes | None, headers: Headers, timestamp_ms: int) -> int:
@@ -249,11 +269,15 @@ def _shift(topic: str, partition: int) -> int:
     return (crc32(topic.encode()) + partition * 309_017) % (NANOS_PER_MS // 2)
 
 
-def _mark_in(headers: Headers) -> tuple[int, int, int] | None:
+def _parse_stream_header(headers: Headers) -> tuple[int, int, int] | None:
     """Return where the labels end, where the metadata begins, and the nanoseconds."""
-    if not headers or headers[-1][0] != STREAM_HEADER:
+    if not headers:
         return None
-    if not (found := _MARK.fullmatch(headers[-1][1] or b"")):
+    name, value = headers[-1]
+    if name != STREAM_HEADER:
+        return None
+    found = _STREAM_HEADER_VALUE.fullmatch(value or b"")
+    if not found:
         return None
     labels, added, nanos = map(int, found.groups())
     return (labels, labels + added, nanos) if labels + added < len(headers) else None

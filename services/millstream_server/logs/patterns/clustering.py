@@ -1,7 +1,9 @@
 """Finds the signatures that differ only in values. The result does not depend on their order.
 
 Only signatures with the same level and punctuation are compared. A place holds a value if the
-message introduces it as a name, or if enough signatures differ only there.
+message introduces it as a name, or if enough signatures differ only there. For example,
+``cache cleared in paris`` stays as it is. Once four cities have appeared in that place, they form
+the template ``cache cleared in <*>``.
 """
 
 from collections import Counter, defaultdict
@@ -39,7 +41,7 @@ def clusters_of(signatures: Iterable[Signature]) -> Steps[list[list[Signature]]]
             families[signature.level, Phrase.of(signature.text).gaps].append(signature)
         yield
     for members in families.values():
-        clusters += (yield from _Family().clusters(members)) if members[1:] else [members]
+        clusters += (yield from _Family().clusters(members)) if len(members) > 1 else [members]
     return clusters
 
 
@@ -102,7 +104,7 @@ class _Family:
                     variants[with_wildcards(words, [place])].append(words)
                 yield
             for template, similar in variants.items():
-                if similar[1:] and len(similar) >= variants_needed(template, [place]):
+                if len(similar) > 1 and len(similar) >= variants_needed(template, [place]):
                     yield from self._merge(template, similar)
 
     def _merge_rarest_words(self, replaced: int) -> Steps[None]:
@@ -122,9 +124,10 @@ class _Family:
             variants[with_wildcards(words, places), places].append(words)
             yield
         for template, places in sorted(
-            key for key in variants if variants[key][VARIANTS_MIN - 1 :]
+            key for key in variants if len(variants[key]) >= VARIANTS_MIN
         ):
-            similar, needed = variants[template, places], variants_needed(template, places)
+            similar = variants[template, places]
+            needed = variants_needed(template, places)
             if len(template) - template.count(WILDCARD) >= replaced and all(
                 len({words[place] for words in similar}) >= needed for place in places
             ):

@@ -1,4 +1,9 @@
-"""Replaces the parts of a message that look like values."""
+"""Replaces the parts of a message that look like values.
+
+Numbers, IDs, addresses, paths, durations and short quotations become wildcards, so
+``user "kim" paid 12.50 from 10.0.0.7`` becomes ``user "<*>" paid <*> from <*>``. A cheap first step
+replaces every digit with 0. Most messages then equal an earlier one, whose result is cached.
+"""
 
 import re
 from collections.abc import Iterable
@@ -9,8 +14,10 @@ from millstream_server.logs.patterns.words import SEPARATORS, UNSPACED, WILDCARD
 
 TEXT_LENGTH_MAX = 600
 # A long message keeps both ends, because the reason for an error often comes last.
-_HEAD_BYTES, _TAIL_BYTES = 3000, 1000
-_HEAD_WORDS, _TAIL_WORDS = 48, 12
+_HEAD_BYTES = 3000
+_TAIL_BYTES = 1000
+_HEAD_WORDS = 48
+_TAIL_WORDS = 12
 _WORD_LENGTH_MAX = 100
 _CACHED_BYTES_MAX = 400
 _ZEROS = bytes.maketrans(b"123456789", b"0" * 9)

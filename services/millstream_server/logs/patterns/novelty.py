@@ -1,7 +1,9 @@
 """Decides whether a signature is new, from hashes of the signatures before it.
 
 A *mark* is such a hash. Each signature leaves a mark for itself without its names. It also leaves
-one for each ordinary word, which counts the words that have appeared in that place.
+one for each ordinary word, which counts the words that have appeared in that place. For
+example, ``cache cleared in paris`` is new, and so is the same message with the next two cities. The
+marks then show that the place holds a value, and no further city makes the message new.
 """
 
 from collections.abc import Container
@@ -29,7 +31,8 @@ def without_names(signature: Signature) -> Signature:
     if signature.is_exception:
         return signature
     gaps, words = Phrase.of(signature.text)
-    return signature._replace(text=Phrase(gaps, with_wildcards(words, roles(gaps, words)[0])).text)
+    names, _ = roles(gaps, words)
+    return signature._replace(text=Phrase(gaps, with_wildcards(words, names)).text)
 
 
 def pattern_id(signature: Signature) -> str:
@@ -42,7 +45,8 @@ def recognize(signature: Signature, known: Container[int]) -> Recognition:
     level, text = without_names(signature)
     own = _mark(level, text)
     gaps, words = Phrase.of("" if signature.is_exception else text)
-    places = [place for place in roles(gaps, words)[1] if words[place] != WILDCARD]
+    _, others = roles(gaps, words)
+    places = [place for place in others if words[place] != WILDCARD]
     marks = [own]
     for place in places[:_PLACES_MAX]:
         template = with_wildcards(words, [place])

@@ -1,4 +1,9 @@
-"""Gives each line its signature."""
+"""Gives each line its signature: its level, and its message without the values.
+
+``ERROR order 4711 failed after 30 ms`` has the level ``ERROR`` and the text
+``order <*> failed after <*>``. For a line with a stack trace, the text has the type and the frames
+of the exception instead, because its message often differs from line to line.
+"""
 
 import re
 from collections.abc import Iterator
@@ -71,7 +76,7 @@ def signature_of(line: Line) -> Signature:
         text = masked(
             "{" + ", ".join(sorted(set(_members(message, "", 1)))[:_MEMBERS_MAX]).lstrip() + "}"
         )
-    rank = line_rank(line, LEVEL)[0]
+    rank, _ = line_rank(line, LEVEL)
     return Signature("" if rank is None else _LEVEL_NAMES[rank], text)
 
 
@@ -81,7 +86,9 @@ def example_of(line: Line) -> str:
     text = message if isinstance(message, str) else "" if chain else line.text
     if chain:
         heading = text.partition("\n")[0][: _EXAMPLE_LENGTH_MAX // 2].rstrip(": ")
-        text = ", caused by ".join(": ".join(filter(None, raised[:2])) for raised in chain)
+        text = ", caused by ".join(
+            ": ".join(filter(None, (raised.type, raised.message))) for raised in chain
+        )
         if heading and chain[0].type not in heading and "Traceback (" not in heading:
             text = f"{heading}: {text}"
     elif _REQUEST_LINE.fullmatch(text) and (status := _STATUS.first_text(line)):

@@ -64,7 +64,8 @@ def roles(gaps: Sequence[str], words: Sequence[str]) -> tuple[list[int], list[in
             is_named = gap in (" ", ": ", " [", " (") and _is_name(earlier, before, word)
             is_surname = gap == " " and position - 1 in names[-1:] and f"{before} {word}".istitle()
             (names if is_named or is_surname else others).append(position)
-        earlier, before = before, word
+        earlier = before
+        before = word
     return names, others
 
 

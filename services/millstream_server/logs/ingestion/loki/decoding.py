@@ -42,7 +42,8 @@ def _decompressed(body: bytes, encoding: str) -> bytes:
             raise ValueError(str(fault)) from None
     # Senders disagree on whether deflate has zlib's header.
     inflater = zlib.decompressobj(-zlib.MAX_WBITS)
-    if len(data := inflater.decompress(body, DECOMPRESSED_BYTES_MAX + 1)) > DECOMPRESSED_BYTES_MAX:
+    data = inflater.decompress(body, DECOMPRESSED_BYTES_MAX + 1)
+    if len(data) > DECOMPRESSED_BYTES_MAX:
         raise too_large(_LIMIT)
     if not inflater.eof or inflater.unused_data:
         raise ValueError("it is not one complete deflate stream")

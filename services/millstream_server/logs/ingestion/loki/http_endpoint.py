@@ -32,7 +32,7 @@ class PushTranslation:
         """The route has no header for a timeout."""
 
     async def request(self, body: bytes) -> bytes:
-        """See ``Translation``."""
+        """Wrap the body, which is still encoded, in a `PushStreamsRequest`."""
         fields = dict(self._context.request.fields)
         encoding = fields.get(b"content-encoding", b"").lower().decode("latin-1")
         return PushStreamsRequest(
@@ -46,12 +46,13 @@ class PushTranslation:
         """The headers depend on the status."""
 
     async def send(self, message: bytes) -> None:
-        """See ``Translation``."""
+        """Keep the response until the status is known."""
         self._response.ParseFromString(message)
 
     def end(self, status: Status) -> None:
-        """See ``Translation``."""
-        context, response = self._context, self._response
+        """Respond with 204 if every line was stored, and otherwise report the failure."""
+        context = self._context
+        response = self._response
         if response.rejected:
             counts = f"lines stored: {response.stored}, rejected: {response.rejected}"
             message = f"{counts}; the first reason: {response.first_error}"
@@ -63,7 +64,8 @@ class PushTranslation:
         elif status.code is grpc.StatusCode.RESOURCE_EXHAUSTED and not status.trailers:
             # The transport's error does not say what to do.
             status = Status.of(too_large(f"{BODY_BYTES_MAX >> 20} MiB"))
-        http_status, body = http_status_of(status), f"{status.message}\n".encode()
+        http_status = http_status_of(status)
+        body = f"{status.message}\n".encode()
         self._reports.note_failure(context.request.peer, http_status, status.message)
         fields = context.fields + retry_fields(http_status, status.proto)
         respond_whole(context.exchange, http_status, fields, b"text/plain; charset=utf-8", body)

@@ -1,7 +1,9 @@
 """Decodes a push in JSON, one entry at a time. This module does no I/O.
 
 A stream has ``stream`` and ``values``, or the older ``labels`` and ``entries``, which
-python-logging-loki sends by default. Other fields are ignored.
+python-logging-loki sends by default. Other fields are ignored::
+
+    {"streams": [{"stream": {"app": "cart"}, "values": [["1769860800000000000", "no stock"]]}]}
 """
 
 import json
@@ -25,7 +27,9 @@ _parse = json.JSONDecoder(strict=False).decode
 
 def decode_json(body: bytes) -> Push:
     """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push, cursor, has_streams = Push(len(body)), JsonCursor(body), False
+    push = Push(len(body))
+    cursor = JsonCursor(body)
+    has_streams = False
     for name in cursor.names():
         push.count_part()
         if name != "streams":
@@ -42,10 +46,13 @@ def decode_json(body: bytes) -> Push:
 
 
 def _add_stream(push: Push, cursor: JsonCursor) -> None:
-    labels, entries, has_entries = None, [], False
+    labels = None
+    entries: list[Entry] = []
+    has_entries = False
     for name in cursor.names():
         if name in ("values", "entries") and not has_entries:
-            has_entries, entries = True, _entries(push, cursor)
+            has_entries = True
+            entries = _entries(push, cursor)
             continue
         if name in ("values", "entries"):
             raise ValueError("a stream has two lists of entries")

@@ -41,17 +41,21 @@ def records_of(
     if source.shared_bytes + len(entry.line) <= bytes_max:
         yield source, entry.line
         return
-    lines, kept = [entry.line], [(SPLIT_HEADER, new_split_id())]
-    if (level := _level_of(source, entry.line)) != UNKNOWN_LEVEL:
+    lines = [entry.line]
+    kept = [(SPLIT_HEADER, new_split_id())]
+    level = _level_of(source, entry.line)
+    if level != UNKNOWN_LEVEL:
         kept.append((DETECTED_LEVEL, level))
-    if (free_bytes := bytes_max // 2 - source_with(tuple(kept)).shared_bytes) < 0:
+    free_bytes = bytes_max // 2 - source_with(tuple(kept)).shared_bytes
+    if free_bytes < 0:
         yield source, entry.line
         return
-    for pair in sorted(entry.metadata, key=lambda pair: sum(map(len, pair))):
-        text = "=".join(pair).encode()
+    for name, value in sorted(entry.metadata, key=lambda pair: sum(map(len, pair))):
+        text = f"{name}={value}".encode()
         # The level can take two headers.
-        if (size := len(text) * (2 if pair[0] == DETECTED_LEVEL else 1)) <= free_bytes:
-            kept.append(pair)
+        size = len(text) * (2 if name == DETECTED_LEVEL else 1)
+        if size <= free_bytes:
+            kept.append((name, value))
             free_bytes -= size
         else:
             lines.append(text)

@@ -11,14 +11,24 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from millstream_server.logs.ingestion.loki.push import Entry, Push, checked_time, parse_labels
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
-_STREAM = _LABELS = _TIME = _NAME = delimited_tag(1)
-_ENTRY = _LINE = _VALUE = delimited_tag(2)
+# The field of a push.
+_STREAM = delimited_tag(1)
+# The fields of a stream.
+_LABELS = delimited_tag(1)
+_ENTRY = delimited_tag(2)
+# The fields of an entry.
+_TIME = delimited_tag(1)
+_LINE = delimited_tag(2)
 _METADATA = delimited_tag(3)
+# The fields of a metadata pair.
+_NAME = delimited_tag(1)
+_VALUE = delimited_tag(2)
 
 
 def decode_protobuf(body: bytes) -> Push:
     """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push, data = Push(len(body)), memoryview(body)
+    push = Push(len(body))
+    data = memoryview(body)
     for tag, begin, end in fields(data):
         push.count_part()
         if tag == _STREAM:
@@ -27,7 +37,8 @@ def decode_protobuf(body: bytes) -> Push:
 
 
 def _add_stream(push: Push, data: memoryview) -> None:
-    labels, entries = b"{}", []
+    labels = b"{}"
+    entries = []
     for tag, begin, end in fields(data):
         push.count_part()
         if tag == _LABELS:

@@ -24,7 +24,8 @@ _TIMES_NS = range(10**16, 2**63)
 _STRING = rb'"((?:[^"\\]++|\\.)*+)"'
 _LABEL = re.compile(rb'\s*+(?:([^\s"=,{}!~]++)|%s)\s*+=\s*+%s\s*+(?:,|\Z)' % (_STRING, _STRING))
 # winston-loki always starts with the level, and escapes nothing.
-_WINSTON_START, _WINSTON_NAME = b'{level="', re.compile(rb'",([^",]*)="')
+_WINSTON_START = b'{level="'
+_WINSTON_NAME = re.compile(rb'",([^",]*)="')
 # The escapes of Go's string literals.
 _ESCAPE = re.compile(rb"\\(x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}|[0-3][0-7]{2}|.)")
 _ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
@@ -115,7 +116,9 @@ def parse_labels(text: bytes) -> Iterable[tuple[bytes, bytes]]:
     if len(text) > _LABELS_BYTES_MAX:
         raise ValueError(f"the labels of a stream have more than {_LABELS_BYTES_MAX} bytes")
     text = text.strip()
-    inner, at, pairs = text[1:-1].rstrip(), 0, []
+    inner = text[1:-1].rstrip()
+    at = 0
+    pairs = []
     while found := _LABEL.match(inner, at):
         name = found[1] or _ESCAPE.sub(_unescaped, found[2])
         pairs.append((name, _ESCAPE.sub(_unescaped, found[3])))

@@ -22,7 +22,8 @@ class PushReports:
             ("result",),
             registry=registry,
         )
-        self._stored, self._rejected = lines.labels("stored"), lines.labels("rejected")
+        self._stored = lines.labels("stored")
+        self._rejected = lines.labels("rejected")
         self._dropped = Counter(
             "millstream_loki_rejected_pushes",
             "Requests to /loki/api/v1/push that failed with a status that senders do not retry.",
@@ -33,7 +34,8 @@ class PushReports:
         """Count the lines of a completed push, and log those that were rejected."""
         self._stored.inc(result.stored)
         self._rejected.inc(result.rejected)
-        if result.rejected and self._limiter.admits(reason := result.first_error):
+        reason = result.first_error
+        if result.rejected and self._limiter.admits(reason):
             _log.warning("Loki lines rejected", peer=peer, lines=result.rejected, reason=reason)
 
     def note_failure(self, peer: str, http_status: int, reason: str) -> None:

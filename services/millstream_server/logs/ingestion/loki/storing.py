@@ -24,7 +24,8 @@ async def store_push(
     request: PushStreamsRequest, topic: str, caller: Caller, store: LineStore, decoder: Converter
 ) -> PushStreamsResponse:
     """Serve `PushStreams`. Raises ServiceError."""
-    body, encoding = request.body, request.content_encoding
+    body = request.body
+    encoding = request.content_encoding
     check_topic_name(topic)
     push = await decoder.request(
         partial(decode, is_json=request.is_json, encoding=encoding),
@@ -58,7 +59,8 @@ async def _write(writer: LineWriter, topic: str, stream: Stream) -> int:
             raise target
         hint = f"create the topic with 'millstream topic create {topic}'"
         raise ServiceError(Reason.UNAVAILABLE, f"{target.message}; {hint}")
-    pushed, line_count = PushedStream(dict(stream.labels)), 0
+    pushed = PushedStream(dict(stream.labels))
+    line_count = 0
     for entry in stream.entries:
         timestamp_ms = entry.time_ns // NANOS_PER_MS
         for source, line in records_of(entry, pushed, topic, target.settings.max_message_bytes):

@@ -53,7 +53,8 @@ class Converted(Struct):
 
 def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
     """Convert records, and count those that are invalid."""
-    result, json_messages = Converted(), JsonMessages() if are_json else None
+    result = Converted()
+    json_messages = JsonMessages() if are_json else None
     for scope in scopes:
         lines: list[bytes] = []
         timestamps_ms: list[int | None] = []

@@ -76,7 +76,8 @@ class LogExports:
             )
         with self._store.writer(caller, len(request)) as writer:
             response = await _Export(self._to_source, writer, request).run()
-        if (error := writer.first_error) is not None:
+        error = writer.first_error
+        if error is not None:
             self._rejections.note_records(caller.address, writer.rejected, error.message)
         return response
 
@@ -96,7 +97,8 @@ class _Export(Struct):
 
     async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
-        layout, writer = Layout(), self._writer
+        layout = Layout()
+        writer = self._writer
         try:
             for _ in layout.scan(memoryview(self._request)):
                 if time_is_up():
@@ -147,7 +149,8 @@ class _Export(Struct):
         rest = scope.records
         while rest:
             records = layout.first_records(rest, _PIECE_BYTES - self._piece_bytes, line_bytes)
-            rest, size = rest[len(records) :], layout.span_bytes(records[0], records[-1])
+            rest = rest[len(records) :]
+            size = layout.span_bytes(records[0], records[-1])
             if size > MESSAGE_BYTES_MAX:  # Only a single record can be larger than a piece.
                 await self._reject(1, _too_large(LogRecord, size))
                 continue
@@ -164,13 +167,16 @@ class _Export(Struct):
         self._writer.reject(count, error)
 
     async def _write_piece(self) -> None:
-        writer, targets = self._writer, self._targets
+        writer = self._writer
+        targets = self._targets
         are_json = isinstance(self._request, WithJsonRecords)
         if self._piece_bytes <= _ON_LOOP_PIECE_BYTES_MAX:
             converted = convert(self._piece, are_json)
         else:
             converted = await convert_in_worker(writer.submit_to_worker, self._piece, are_json)
-        self._piece, self._targets, self._piece_bytes = [], [], 0
+        self._piece = []
+        self._targets = []
+        self._piece_bytes = 0
         self._warnings |= converted.warnings
         self._unknown_field = self._unknown_field or converted.unknown_field
         if converted.rejected:

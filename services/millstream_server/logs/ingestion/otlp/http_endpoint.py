@@ -60,7 +60,8 @@ async def _export(method: str, rejections: Rejections, context: WebContext) -> N
     if _content_type(context.request) not in (_PROTOBUF, JSON):
         message = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
-    if (encoding := _encoding(context.request)) != b"identity" and encoding not in ENCODINGS:
+    encoding = _encoding(context.request)
+    if encoding != b"identity" and encoding not in ENCODINGS:
         known = b", ".join(ENCODINGS)
         context.fields.append((b"accept-encoding", known))
         message = f"content-encoding must be one of identity, {known.decode()}"
@@ -145,7 +146,8 @@ class _Export:
         self._respond(http_status, body, retry)
 
     def _respond(self, http_status: int, body: bytes, fields: Fields) -> None:
-        context, content_type = self._context, JSON if self._is_json else _PROTOBUF
+        context = self._context
+        content_type = JSON if self._is_json else _PROTOBUF
         respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
 
 

@@ -26,15 +26,19 @@ _IN_STRING = re.compile(rb'(?:[^"\\]{1,1024}+|\\.){0,256}+', re.DOTALL)
 # Everything up to the next bracket, or up to a string that is long or has escapes.
 _BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,256}+')
 # Brackets with at most this depth and size, such as a usual record, are matched in one step.
-_SHALLOW_DEPTH, _SHALLOW_BYTES = 10, 32 * 1024
-_QUOTE, _OPENING, _CLOSING = ord('"'), b"[{", b"]}"
+_SHALLOW_DEPTH = 10
+_SHALLOW_BYTES = 32 * 1024
+_QUOTE = ord('"')
+_OPENING = b"[{"
+_CLOSING = b"]}"
 _OBJECT_BEGIN, _OBJECT_END = b"{}"
 _NAME_BYTES_MAX = 1024
 
 
 @cache
 def _shallow_brackets() -> re.Pattern[bytes]:
-    string, other = rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"', rb'[^"\[\]{}]*+'
+    string = rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
+    other = rb'[^"\[\]{}]*+'
     member = string
     for _ in range(_SHALLOW_DEPTH):
         brackets = rb"[\[{]%s(?:(?:%s)%s)*+[\]}]" % (other, member, other)
@@ -65,10 +69,12 @@ class JsonCursor:
     def value(self) -> memoryview:
         """Consume the value at the cursor and return its text. Only its end is checked."""
         self._skip_space()
-        data, begin = self._data, self._at
+        data = self._data
+        begin = self._at
         try:
             shallow = _shallow_brackets().match(data, begin, begin + _SHALLOW_BYTES)
-            if whole := shallow or _SCALAR.match(data, begin):
+            whole = shallow or _SCALAR.match(data, begin)
+            if whole:
                 self._at = whole.end()
             elif data[begin] == _QUOTE:
                 self._at = self._end_of_string(begin)
@@ -83,7 +89,8 @@ class JsonCursor:
     def pruned(self, depth_max: int) -> bytes:
         """Return the document, with ``{}`` for each object that is inside ``depth_max`` others. The
         document must be a result of ``value``."""
-        data, out = self._data, bytearray()
+        data = self._data
+        out = bytearray()
         at = copied = depth = 0
         while (at := _end_of(_BETWEEN_BRACKETS, data, at)) < len(data):
             if data[at] == _QUOTE:
@@ -122,13 +129,16 @@ class JsonCursor:
         return at + 1
 
     def _end_of_brackets(self, at: int) -> int:
-        data, depth = self._data, 0
+        data = self._data
+        depth = 0
         while True:
             byte = data[at]
             if byte in _OPENING:
-                depth, at = depth + 1, at + 1
+                depth += 1
+                at += 1
             elif byte in _CLOSING:
-                depth, at = depth - 1, at + 1
+                depth -= 1
+                at += 1
                 if not depth:
                     return at
             elif byte == _QUOTE:
@@ -141,7 +151,8 @@ class JsonCursor:
 
     def _take(self, token: bytes) -> bool:
         self._skip_space()
-        if found := self._data.startswith(token, self._at):
+        found = self._data.startswith(token, self._at)
+        if found:
             self._at += len(token)
         return found
 

@@ -37,7 +37,8 @@ class JsonExport:
         """Convert the request. Raises ServiceError if it is malformed or has only invalid
         records, and as soon as ``is_abandoned`` returns True."""
         #: The number of records that were left out, and the reason for the first.
-        self.rejected, self.first_problem = 0, ""
+        self.rejected = 0
+        self.first_problem = ""
         self._is_abandoned = is_abandoned
         self._members = 0
         self._messages = JsonMessages()
@@ -56,7 +57,8 @@ class JsonExport:
 
     def take_request(self) -> bytes:
         """Return the serialised request, and stop holding it."""
-        request, self._request = self._request, b""
+        request = self._request
+        self._request = b""
         return request
 
     def response(self, data: bytes) -> otlp.ExportLogsServiceResponse:
@@ -79,8 +81,11 @@ class JsonExport:
         fields = {
             name: field for field in descriptor.fields for name in (field.name, field.json_name)
         }
-        out, count, valid = bytearray(), 0, True
-        unknown, has_members = None, False
+        out = bytearray()
+        count = 0
+        valid = True
+        unknown = None
+        has_members = False
         for name in cursor.names():
             field = fields.get(name)
             if field is not None and field.name in _NESTING:

@@ -50,7 +50,8 @@ def usual_record(text: bytes) -> PlainRecord | None:
     """Decode a record, or return None if it is unusual or invalid."""
     try:
         record = _decode(text)
-        time_ns, observed_ns = int(record.time_unix_nano), int(record.observed_time_unix_nano)
+        time_ns = int(record.time_unix_nano)
+        observed_ns = int(record.observed_time_unix_nano)
         if (time_ns | observed_ns) >> 64:
             return None
         scalars = Scalars(

@@ -16,7 +16,10 @@ from google.protobuf.descriptor import FieldDescriptor as Field
 
 from millstream.record.wire import encode_varint
 
-_VARINT, _FIXED_64, _LENGTH_DELIMITED, _FIXED_32 = 0, 1, 2, 5
+_VARINT = 0
+_FIXED_64 = 1
+_LENGTH_DELIMITED = 2
+_FIXED_32 = 5
 _HEXADECIMAL = ("trace_id", "span_id")
 # JavaScript's SDK repeats this field of a `ResourceLogs` in its resource.
 _EXPECTED_UNKNOWN = "schemaUrl"

@@ -1,5 +1,17 @@
 """Finds the resources, scopes and log records of an encoded export, and checks its structure and
-its limits before anything is stored. Does no I/O."""
+its limits before anything is stored. Does no I/O.
+
+An export nests three levels::
+
+    request
+      ResourceLogs    resource {service.name: cart}
+        ScopeLogs     scope "shop.payments", records 0 and 1
+        ScopeLogs     scope "shop.stock", record 2
+
+Protobuf's parser would hold the GIL for the whole request. The scan reads only tags and lengths,
+and notes where each record begins and ends. For this example, it finds two scopes, with the records
+``range(0, 2)`` and ``range(2, 3)``. The caller can then convert any run of records on its own.
+"""
 
 from array import array
 from bisect import bisect_right
@@ -17,9 +29,12 @@ EXPORT_BYTES_MAX = 64 * 1024 * 1024
 EXPORT_RECORDS_MAX = 4_000_000
 # Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 1_000_000_000
-# Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the
-# resource or the scope, and field 2 lists the `ScopeLogs` or the log records.
-_FIRST, _SECOND = delimited_tag(1), delimited_tag(2)
+# The tags of the fields in the request, in a `ResourceLogs` and in a `ScopeLogs`.
+_RESOURCE_LOGS = delimited_tag(1)
+_RESOURCE = delimited_tag(1)
+_SCOPE_LOGS = delimited_tag(2)
+_SCOPE = delimited_tag(1)
+_LOG_RECORD = delimited_tag(2)
 # The scan cycles through these flags, and so yields after every 128 fields (about 0.1 ms).
 _STEP = (False,) * 127 + (True,)
 
@@ -41,32 +56,39 @@ class Layout:
 
     def __init__(self) -> None:
         #: Where each log record begins and ends in the request.
-        self.begins, self.ends = array("I"), array("I")
+        self.begins = array("I")
+        self.ends = array("I")
         # The encoded resources and scopes that have records, one after another. They are copied,
         # because Protobuf merges a message that is sent in several parts.
-        self._resources, self._scopes = bytearray(), bytearray()
+        self._resources = bytearray()
+        self._scopes = bytearray()
         # Two numbers per resource or scope: its end position in the buffer above, and the index
         # after its last record.
-        self._resource_ends, self._scope_ends = array("I"), array("I")
+        self._resource_ends = array("I")
+        self._scope_ends = array("I")
 
     def scan(self, request: memoryview) -> Iterator[None]:
         """Fill the layout, and yield after each short step. Raises ValueError if the request is
         malformed, and ServiceError if it is too large."""
-        step_ends, resources, repeated_bytes = cycle(_STEP), self._resources, 0
+        step_ends = cycle(_STEP)
+        resources = self._resources
+        repeated_bytes = 0
         for tag, begin, end in fields(request):
             if next(step_ends):
                 yield
-            if tag != _FIRST:
+            if tag != _RESOURCE_LOGS:
                 continue
-            start, first = len(resources), len(self.begins)
+            start = len(resources)
+            first = len(self.begins)
             for inner_tag, at, stop in fields(request, begin, end):
                 if next(step_ends):
                     yield
-                if inner_tag == _FIRST:
+                if inner_tag == _RESOURCE:
                     resources += request[at:stop]
-                elif inner_tag == _SECOND:
+                elif inner_tag == _SCOPE_LOGS:
                     repeated_bytes += yield from self._scan_scope(request, at, stop, step_ends)
-            if count := len(self.begins) - first:
+            count = len(self.begins) - first
+            if count:
                 self._resource_ends.extend((len(resources), len(self.begins)))
                 repeated_bytes += count * (len(resources) - start)
             else:  # a resource without records must not create a topic
@@ -78,19 +100,23 @@ class Layout:
         self, request: memoryview, at: int, size: int, step_ends: Iterator[bool]
     ) -> Generator[None, None, int]:
         """Scan a `ScopeLogs`, and return the bytes of its scope, counted once per record."""
-        scopes, begins, ends = self._scopes, self.begins, self.ends
-        start, first = len(scopes), len(begins)
+        scopes = self._scopes
+        begins = self.begins
+        ends = self.ends
+        start = len(scopes)
+        first = len(begins)
         for tag, begin, end in fields(request, at, size):
             if next(step_ends):
                 yield
-            if tag == _FIRST:
+            if tag == _SCOPE:
                 scopes += request[begin:end]
-            elif tag == _SECOND:
+            elif tag == _LOG_RECORD:
                 begins.append(begin)
                 ends.append(end)
         if len(begins) > EXPORT_RECORDS_MAX:
             raise _too_large()
-        if count := len(begins) - first:
+        count = len(begins) - first
+        if count:
             self._scope_ends.extend((len(scopes), len(begins)))
         else:
             del scopes[start:]
@@ -98,15 +124,20 @@ class Layout:
 
     def scopes(self) -> Iterator[Scope]:
         """Yield the scopes that ``scan`` found, in their order."""
-        resources, scopes = memoryview(self._resources), memoryview(self._scopes)
-        resource_ends, scope_ends = iter(self._resource_ends), iter(self._scope_ends)
+        resources = memoryview(self._resources)
+        scopes = memoryview(self._scopes)
+        resource_ends = iter(self._resource_ends)
+        scope_ends = iter(self._scope_ends)
         resource_at = scope_at = first = 0
         for resource_end in resource_ends:
-            resource, resource_stop = resources[resource_at:resource_end], next(resource_ends)
+            resource = resources[resource_at:resource_end]
+            resource_stop = next(resource_ends)
             while first < resource_stop:
-                scope_end, stop = next(scope_ends), next(scope_ends)
+                scope_end = next(scope_ends)
+                stop = next(scope_ends)
                 yield Scope(resource, scopes[scope_at:scope_end], range(first, stop))
-                scope_at, first = scope_end, stop
+                scope_at = scope_end
+                first = stop
             resource_at = resource_end
 
     def span_bytes(self, first: int, last: int) -> int:
@@ -127,13 +158,15 @@ class Layout:
     def scope_logs(self, request: bytes, records: range) -> bytes:
         """Return an encoded `ScopeLogs` that has these records of one scope."""
         first = records[0]
-        tag_and_length = b"%c%s" % (_SECOND, encode_varint(self.span_bytes(first, first)))
+        tag_and_length = b"%c%s" % (_LOG_RECORD, encode_varint(self.span_bytes(first, first)))
         return tag_and_length + memoryview(request)[self.begins[first] : self.ends[records[-1]]]
 
 
 def records_in(scope_logs: bytes) -> list[bytes]:
     """Return the encoded records in a result of ``Layout.scope_logs``."""
-    return [scope_logs[at:end] for tag, at, end in fields(memoryview(scope_logs)) if tag == _SECOND]
+    return [
+        scope_logs[at:end] for tag, at, end in fields(memoryview(scope_logs)) if tag == _LOG_RECORD
+    ]
 
 
 def _too_large() -> ServiceError:

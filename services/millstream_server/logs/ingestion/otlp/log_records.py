@@ -2,7 +2,10 @@
 
 A record's value is a line of JSON. It has the same core fields as the lines that
 ``millstream.logging`` writes, so that one query finds both. Those that come from attributes follow
-OpenTelemetry's semantic conventions for resources and exceptions.
+OpenTelemetry's semantic conventions for resources and exceptions. For example, a record with the
+severity text ``ERROR``, the body ``no stock`` and one attribute, from service ``cart``, becomes::
+
+    {"level": "ERROR", "message": "no stock", "service": "cart", "attributes": {"item": "tea"}}
 
 A line is joined from pieces of text, so that the fields that lines share are encoded only once.
 """
@@ -112,7 +115,8 @@ def lines_of(
     A line that would exceed ``bytes_max`` omits the core fields that only repeat attributes. The
     loop avoids calls of Python functions, which would be a large part of its cost.
     """
-    logger, details = scope.logger, scope.details
+    logger = scope.logger
+    details = scope.details
     all_members = _members_of_each([attributes for _, _, attributes in records])
     for (record, body, attributes), members in zip(records, all_members, strict=True):
         time = observed = ""
@@ -130,11 +134,15 @@ def lines_of(
         if not _DERIVED_FROM.isdisjoint(attributes):
             derived = _members({**_origin(attributes), **origin.values, **_exception(attributes)})
         listed = f', "attributes": {{{members}}}' if members else ""
-        event = f', "event_name": {_quote(name)}' if (name := record.event_name) else ""
+        event_name = record.event_name
+        event = f', "event_name": {_quote(event_name)}' if event_name else ""
         # An id of only zeros is invalid, and means that the record is part of no trace.
-        trace = f', "trace_id": "{raw.hex()}"' if any(raw := record.trace_id) else ""
-        span = f', "span_id": "{raw.hex()}"' if any(raw := record.span_id) else ""
-        flags = f', "trace_flags": {bits}' if (bits := record.flags) else ""
+        trace_id = record.trace_id
+        trace = f', "trace_id": "{trace_id.hex()}"' if any(trace_id) else ""
+        span_id = record.span_id
+        span = f', "span_id": "{span_id.hex()}"' if any(span_id) else ""
+        trace_flags = record.flags
+        flags = f', "trace_flags": {trace_flags}' if trace_flags else ""
         count = record.dropped_attributes_count
         dropped = f', "dropped_attributes_count": {count}' if count else ""
         for core in (derived, ""):
@@ -195,7 +203,9 @@ def _exception(attributes: Mapping[str, object]) -> dict[str, str]:
     stack = attributes.get("exception.stacktrace")
     if not (kind or message or stack):
         return {}
-    kind, message, stack = _text(kind), _text(message), _text(stack).rstrip("\n")
+    kind = _text(kind)
+    message = _text(message)
+    stack = _text(stack).rstrip("\n")
     if stack and message.strip() in stack:
         return {"exception": stack}
     summary = ": ".join(filter(None, (kind, message)))
@@ -228,7 +238,8 @@ def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
 def _plain(value: AnyValue) -> object:
     """Convert a value to a JSON type. Bytes and non-finite numbers become strings, as in Protobuf's
     JSON mapping."""
-    match kind := value.WhichOneof("value"):
+    kind = value.WhichOneof("value")
+    match kind:
         case "string_value":
             return value.string_value
         case "array_value":

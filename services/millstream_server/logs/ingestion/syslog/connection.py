@@ -33,7 +33,9 @@ from millstream_server.runtime.transport.time_budget import TimeBudget
 _READ_BYTES = 64 * 1024
 # An overloaded node leaves more input in the sockets, so that many senders need little memory.
 _OVERLOADED_READ_BYTES = 16 * 1024
-_KEEPALIVE_IDLE_S, _KEEPALIVE_INTERVAL_S, _KEEPALIVE_PROBES = 60, 10, 6
+_KEEPALIVE_IDLE_S = 60
+_KEEPALIVE_INTERVAL_S = 10
+_KEEPALIVE_PROBES = 6
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -99,7 +101,8 @@ class Connection(asyncio.BufferedProtocol):
             self._framer.feed(self._buffer[:nbytes])
         else:
             self._decrypt(self._tls, self._buffer[:nbytes])
-        self._arrival_ms, self._idle_since_s = self._intake.now_ms(), None
+        self._arrival_ms = self._intake.now_ms()
+        self._idle_since_s = None
         self._arrived.set()
         if self._framer.buffered_bytes >= self._read_bytes and not self._has_ended:
             self._is_paused = True
@@ -112,7 +115,8 @@ class Connection(asyncio.BufferedProtocol):
                 self._framer.feed(plaintext)
         except ssl.SSLError as error:
             problem = f"TLS: {failure_reason(error)}"
-        if (output := tls.take_output()) and not self._has_announced_close:
+        output = tls.take_output()
+        if output and not self._has_announced_close:
             self._transport.write(output)
         if self._handshake is not None and tls.is_established:
             self._end_handshake()
@@ -207,7 +211,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def _take(self) -> Message | None:
         framer = self._framer
-        before, text = framer.oversized, framer.take()
+        before = framer.oversized
+        text = framer.take()
         if framer.oversized > before:
             reason = f"a message exceeds {MESSAGE_BYTES_MAX} bytes"
             self._intake.reports.note_drop("too_large", client_host(self._peer), 1, reason)

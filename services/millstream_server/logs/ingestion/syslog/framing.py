@@ -1,7 +1,12 @@
-"""Splits the bytes of a TCP connection into syslog messages. This module does no I/O.
+r"""Splits the bytes of a TCP connection into syslog messages. This module does no I/O.
 
 A message either follows its length, or ends with a line feed (RFC 6587, section 3.4). Python's
-``SysLogHandler`` ends its messages with NUL instead, and they may contain line feeds.
+``SysLogHandler`` ends its messages with NUL instead, and they may contain line feeds. Each of these
+inputs is the message ``<11>no stock``::
+
+    b"12 <11>no stock"
+    b"<11>no stock\n"
+    b"<11>no stock\0"
 """
 
 import re
@@ -93,7 +98,8 @@ class Framer:
         buffer = self._buffer
         found = self._terminator.search(buffer, self._searched)
         if found and self._is_first and (nul := _NUL_END.search(buffer)) and nul[0] == b"\0":
-            found, self._terminator = nul, _NUL_END
+            found = nul
+            self._terminator = _NUL_END
         is_complete = found is not None or self._has_ended
         size = found.start() if found else len(buffer)
         if not is_complete:
@@ -109,5 +115,6 @@ class Framer:
         """Remove the bytes before ``end``, and return the message that starts at ``begin``."""
         message = trimmed(bytes(self._buffer[begin:end]))
         del self._buffer[:end]
-        self._searched, self._is_first = 0, False
+        self._searched = 0
+        self._is_first = False
         return message

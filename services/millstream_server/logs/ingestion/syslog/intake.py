@@ -95,8 +95,9 @@ class Intake:
         size = 0
         while size < self._batch_bytes and (message := take()) is not None:
             size += _RECORD_OVERHEAD_BYTES
-            if message[0]:
-                batch.append(convert(*message, self._zone))
+            text, arrival_ms = message
+            if text:
+                batch.append(convert(text, arrival_ms, self._zone))
                 size += len(batch[-1].value)
             if time_is_up():
                 await yield_time_slice()
@@ -133,14 +134,17 @@ class Intake:
         with self._store.writer(caller, size) as writer:
             for names_host, group in groupby(batch, attrgetter("names_host")):
                 source = Source.of(self._topic, host, {} if names_host else {"host": host})
-                if isinstance(target := await writer.target(source), ServiceError):
+                target = await writer.target(source)
+                if isinstance(target, ServiceError):
                     raise target
                 values, times, _ = zip(*group, strict=True)
-                if (bounds := target.settings.timestamp_bounds) is not None:
+                bounds = target.settings.timestamp_bounds
+                if bounds is not None:
                     now_ms = self.now_ms()
                     times = tuple(now_ms if bounds.violation(ms, now_ms) else ms for ms in times)
                 await writer.add_all(target, values, times)
             await writer.finish()
         self.reports.stored.inc(len(batch) - writer.rejected)
-        if (error := writer.first_error) is not None:
+        error = writer.first_error
+        if error is not None:
             self.reports.note_drop("rejected", caller.host, writer.rejected, error.message)

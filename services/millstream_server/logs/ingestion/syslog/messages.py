@@ -29,7 +29,8 @@ class Converted(NamedTuple):
 def convert(message: bytes, arrival_ms: int, zone: tzinfo | None) -> Converted:
     """Convert a message. ``zone`` is that of times without one, or None if it is not known."""
     text = decode(message, UTF_8)
-    fields = layer.fields if (layer := unwrap(text)) else {}
+    layer = unwrap(text)
+    fields = layer.fields if layer else {}
     timestamp_ms = _timestamp_ms(fields.get("time"), arrival_ms, zone)
     return Converted(text.encode(), timestamp_ms, bool(fields.get("host")))
 

@@ -19,7 +19,8 @@ class TlsSession:
         # Most senders never read. If they close a socket with unread session tickets, their kernel
         # resets the connection, and discards the messages that it has not sent yet.
         context.num_tickets = 0
-        self._input, self._output = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._input = ssl.MemoryBIO()
+        self._output = ssl.MemoryBIO()
         self._session = context.wrap_bio(self._input, self._output, server_side=True)
         self.is_established = False
         #: True after the sender's close_notify.
@@ -33,7 +34,8 @@ class TlsSession:
         with suppress(ssl.SSLWantReadError):
             if not self.is_established:
                 self._session.do_handshake()
-                self.is_established, self.certificate = True, self._session.getpeercert()
+                self.is_established = True
+                self.certificate = self._session.getpeercert()
             while plaintext := self._session.read(_RECORD_BYTES_MAX):
                 yield plaintext
             self.has_ended = True

@@ -56,7 +56,8 @@ class UdpPort:
         self._queues: dict[str, _Queue] = {}
         # Source addresses can be forged, so all senders count as one client. Reading has a share of
         # its own, because the kernel's buffer is small.
-        self._reading, self._writing = budget.new_share(), budget.new_share()
+        self._reading = budget.new_share()
+        self._writing = budget.new_share()
         self._kernel_drops = 0
         self._timer: asyncio.TimerHandle | None = None
         self._intake: Intake
@@ -125,7 +126,8 @@ class UdpPort:
         return True
 
     def _enqueue(self, text: bytes, address: tuple[Any, ...]) -> None:
-        queue = self._queues.get(address[0]) or _Queue(deque())
+        host = address[0]
+        queue = self._queues.get(host) or _Queue(deque())
         is_new = not queue.held_bytes
         size = len(text) + _MESSAGE_OVERHEAD_BYTES + is_new * _SENDER_OVERHEAD_BYTES
         # A sender may hold as much as remains free, which leaves space for the others.
@@ -133,12 +135,12 @@ class UdpPort:
             reason = (
                 "they arrive faster than they are stored: use TCP, or raise syslog.buffer.bytes"
             )
-            self._intake.reports.note_drop("buffer_full", client_host(address[0]), 1, reason)
+            self._intake.reports.note_drop("buffer_full", client_host(host), 1, reason)
             return
         queue.messages.append((text, self._intake.now_ms()))
         self._hold(queue, size)
         if is_new:
-            self._queues[address[0]] = queue
+            self._queues[host] = queue
             task = start_client_task(self._writing, self._drain(queue, address))
             self.tasks.add(task)
             task.add_done_callback(self.tasks.discard)
@@ -151,8 +153,9 @@ class UdpPort:
         def take() -> Message | None:
             if not queue.messages:
                 return None
-            queue.taken_bytes += len(queue.messages[0][0]) + _MESSAGE_OVERHEAD_BYTES
-            return queue.messages.popleft()
+            text, arrival_ms = queue.messages.popleft()
+            queue.taken_bytes += len(text) + _MESSAGE_OVERHEAD_BYTES
+            return text, arrival_ms
 
         try:
             caller = self._intake.caller_at(address_of(address))
@@ -168,7 +171,8 @@ class UdpPort:
         self._report_kernel_drops()
 
     def _report_kernel_drops(self) -> None:
-        before, self._kernel_drops = self._kernel_drops, sum(map(dropped_datagrams, self._sockets))
+        before = self._kernel_drops
+        self._kernel_drops = sum(map(dropped_datagrams, self._sockets))
         self._intake.reports.note_drop(
             "kernel",
             "unknown",

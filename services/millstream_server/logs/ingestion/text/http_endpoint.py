@@ -43,7 +43,8 @@ async def _post(method: str, context: WebContext) -> None:
     fields = dict(context.request.fields)
     if fields.get(b"content-type", b"").lower().startswith(b"multipart/"):
         raise HttpError(415, Reason.INVALID_REQUEST, f"multipart forms are not supported: {_HOW}")
-    if (encoding := fields.get(b"content-encoding", b"").lower() or b"identity") not in _ENCODINGS:
+    encoding = fields.get(b"content-encoding", b"").lower() or b"identity"
+    if encoding not in _ENCODINGS:
         context.fields.append((b"accept-encoding", b", ".join(_ENCODINGS)))
         raise HttpError(415, Reason.INVALID_REQUEST, "content-encoding must be gzip or zstd")
     translation = _Upload(context, is_compressed=encoding != b"identity")

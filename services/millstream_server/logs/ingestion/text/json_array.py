@@ -1,7 +1,8 @@
 """Converts an upload that is one JSON array to lines. This module does no I/O.
 
 The elements are found with a regular expression, because a parser would need twenty times the
-memory of the text.
+memory of the text. For example, ``[{"a": 1}, "no stock"]`` becomes the lines ``{"a": 1}`` and
+``no stock``.
 """
 
 import json
@@ -32,12 +33,14 @@ def may_be_array(text: bytes | bytearray) -> bool:
 def array_lines(text: bytes | bytearray) -> Iterator[bytes]:
     """Yield each element as a line without its ending. Raises NotAnArrayError."""
     text = _as_utf_8(text)
-    if (start := _START.match(text)) is None:
+    start = _START.match(text)
+    if start is None:
         raise NotAnArrayError
     pattern = re.compile(_ELEMENT)
     offset = start.end()
     while not _END.match(text, offset):
-        if (element := pattern.match(text, offset)) is None:
+        element = pattern.match(text, offset)
+        if element is None:
             raise NotAnArrayError
         yield _line_of(bytes(element[1]))
         offset = element.end()

@@ -41,12 +41,14 @@ class UploadServicer:
             ("result",),
             registry=registry,
         )
-        self._stored, self._rejected = entries.labels("stored"), entries.labels("rejected")
+        self._stored = entries.labels("stored")
+        self._rejected = entries.labels("rejected")
 
     async def write_lines(self, request: WriteLinesRequest, caller: Caller) -> WriteLinesResponse:
         """Store the entries of a request. Raises ServiceError."""
         upload.check_parameters(request)
-        zone, body = upload.zone_of(request), request.text
+        zone = upload.zone_of(request)
+        body = request.text
         if len(body) <= _ON_LOOP_BYTES_MAX and not (compression_of(body) or may_be_array(body)):
             text = upload.checked_text(body)
         else:
@@ -74,7 +76,8 @@ class _Writing:
 
     async def run(self, text: bytearray, zone: tzinfo, now_ms: int) -> WriteLinesResponse:
         """Store the entries. Raises ServiceError."""
-        writer, count = self._writer, 0
+        writer = self._writer
+        count = 0
         headers: Headers = ()
         target = await self._target(headers)
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
@@ -83,7 +86,8 @@ class _Writing:
             count += len(entries)
             for own_headers, group in groupby(entries, attrgetter("headers")):
                 if own_headers != headers:
-                    target = await self._target(headers := own_headers)
+                    headers = own_headers
+                    target = await self._target(headers)
                 run = list(group)
                 times = [entry.timestamp_ms for entry in run]
                 await writer.add_all(target, [entry.value for entry in run], times)
@@ -99,7 +103,8 @@ class _Writing:
 
     async def _target(self, own_headers: Headers) -> Target:
         source = Source.of(self._topic, self._key, {**dict(own_headers), **self._headers})
-        if isinstance(target := await self._writer.target(source), ServiceError):
+        target = await self._writer.target(source)
+        if isinstance(target, ServiceError):
             raise target
         return target
 

@@ -74,7 +74,9 @@ def zone_of(request: WriteLinesRequest) -> tzinfo:
 def checked_text(body: bytes) -> bytearray:
     """Return the lines of a body, which may be compressed or a JSON array. It works in slices, so
     that its thread never holds the GIL for long. Raises ServiceError."""
-    decompressor, text, lines = Decompressor(), bytearray(), 0
+    decompressor = Decompressor()
+    text = bytearray()
+    lines = 0
     try:
         for start in range(0, len(body), _SLICE_BYTES):
             for piece in decompressor.feed(body[start : start + _SLICE_BYTES]):

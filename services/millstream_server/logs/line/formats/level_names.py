@@ -23,7 +23,10 @@ _STEP = re.compile(r"([a-z]{3,13})(?:[1-8]|[-+][0-9]{1,2})")
 
 def rank_of(name: str) -> int | None:
     """Return the index of a level in ``LEVELS``, or None if the name is not that of a level."""
-    rank = RANKS.get(name := name.lower())
-    if rank is None and (found := _STEP.fullmatch(name := name.strip())):
-        name = found[1]
-    return RANKS.get(name) if rank is None else rank
+    name = name.lower()
+    rank = RANKS.get(name)
+    if rank is not None:
+        return rank
+    name = name.strip()
+    with_step = _STEP.fullmatch(name)
+    return RANKS.get(with_step[1] if with_step else name)

@@ -1,4 +1,9 @@
-"""Parses the notations in which logs write a date with a time of day."""
+"""Parses the notations in which logs write a date with a time of day.
+
+A time is parsed in two parts. In ``31/Jan/2026:12:00:07 +0100``, the text up to the minute and the
+zone go through ``datetime``, which is slow. Consecutive lines share that result, so it is cached,
+and only the seconds are added for each line.
+"""
 
 import re
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
@@ -57,8 +62,10 @@ _ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][
 # ctime writes the year last. In other notations, such a number is usually a process id.
 _CTIME = r"(?=(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )"
 _SECONDS = rf"([0-6]?\d)(?!\d)([.,:]\d{{1,9}})?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST|UTC)\b)?"
-#: Matches a time for ``matched_time_ns``.
+#: Matches a time for ``matched_time_ns``. The groups are the text up to the minute, the second, its
+#: fraction, AM or PM, the zone, and a number that may be the year.
 TIME = re.compile(rf"({_ANY_MINUTE}){_SECONDS}(?: (\d{{4}})\b)?", re.ASCII)
+_ZONE_GROUP = 5
 #: A regular expression for a time, without groups.
 TIME_SYNTAX = _GROUP.sub(
     "(?:",
@@ -85,7 +92,7 @@ def parse_time_ns(
 def zoned_time_ns(text: str) -> int | None:
     """Like ``parse_time_ns``, but only for a time that needs neither a zone nor a year."""
     if found := TIME.fullmatch(text):
-        return matched_time_ns(found, UTC, None) if found[5] else None
+        return matched_time_ns(found, UTC, None) if found[_ZONE_GROUP] else None
     return _epoch_ns(text)
 
 
@@ -122,9 +129,11 @@ def _minute_start(
     """Return the start of a minute. Consecutive lines share it, so few of them pay for this."""
     zone = _zone(zone.strip()) if isinstance(zone, str) else zone
     for notation in _DAY_FIRST_MINUTES if day_first else _MINUTES:
-        if not (found := re.fullmatch(notation, text)):
+        found = re.fullmatch(notation, text)
+        if not found:
             continue
-        month = int(name) if (name := found["month"]).isdigit() else _MONTHS.index(name) + 1
+        month_text = found["month"]
+        month = int(month_text) if month_text.isdigit() else _MONTHS.index(month_text) + 1
         hour = int(found["hour"]) % 12 + 12 * ("P" in half) if half else int(found["hour"])
         written = found.groupdict().get("year") or (last_number if re.match(_CTIME, text) else None)
         for year in _years(written, day):
