@@ -1,13 +1,13 @@
 """The client through which a node reaches the transaction coordinators of all nodes."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Protocol
 
 from millstream.v1 import transaction_service_pb2 as public_pb
-from millstream_metadata.image import Image, NodeState
+from millstream_metadata.image import OFFSETS_TOPIC, Image, NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_protocol.v1.transaction_services_pb2_grpc import TransactionCoordinatorServiceStub
@@ -15,7 +15,6 @@ from millstream_server.cluster.coordinators import coordinator_of, owner_of, ret
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.cluster.serving.watch_streams import out_of_touch
-from millstream_server.cluster.transactions.held_commits import HeldCommits
 from millstream_server.cluster.transactions.ids import check_transactional_id, unknown_id
 from millstream_server.cluster.transactions.shards import (
     ensure_transaction_shards,
@@ -42,6 +41,28 @@ class LocalTransactions(Protocol):
 
     async def answer(self, method: str, request: Any) -> Any:
         """Serve a method of `TransactionCoordinatorService`. Raises ServiceError."""
+
+
+class HeldCommits:
+    """The reports of the coordinators that hold back their commits. ``image`` has all partitions
+    of the committed transactions."""
+
+    def __init__(self, image: Image, responses: Sequence[pb.HoldCommitsResponse]) -> None:
+        self.image = image
+        self._unknown_ms = max((response.unknown_ms for response in responses), default=0)
+        self._offsets_ms = max((response.offsets_ms for response in responses), default=0)
+        self._by_partition: dict[tuple[bytes, int], int] = {}
+        for response in responses:
+            for commit in response.last_commits:
+                key = commit.topic_id, commit.partition
+                self._by_partition[key] = max(self._by_partition.get(key, 0), commit.time_ms)
+
+    def last_commit_ms(self, topic_id: bytes, partition: int) -> int:
+        """Return an upper bound for the time of the last commit with a partition, or 0."""
+        topic = self.image.topics[topic_id]
+        if topic.internal:
+            return max(self._unknown_ms, self._offsets_ms) if topic.name == OFFSETS_TOPIC else 0
+        return max(self._unknown_ms, self._by_partition.get((topic_id, partition), 0))
 
 
 class TransactionCoordinators:

@@ -9,11 +9,9 @@ It reads the stack traces of Python, Go, Java, JavaScript and .NET. This text ha
 """
 
 import re
-from collections.abc import Iterator
-from itertools import dropwhile, pairwise
+from collections.abc import Iterable, Iterator
+from itertools import chain, dropwhile, pairwise
 from typing import NamedTuple
-
-from millstream_server.logs.line.frames import Frame, origin_of
 
 _LINE_LENGTH_MAX = 1000
 # Both ends matter: Python prints the root cause first, and Java prints it last.
@@ -45,6 +43,22 @@ _GO_HEADING = re.compile(r"\b(panic|fatal error)(?: serving \S+| recovered)?: ?(
 _GO_PLACE = re.compile(r"\s++(\S+\.go):\d")
 _GO_RUNTIME = ("runtime.", "runtime/", "internal/")
 
+# These distinguish the frames of an application from those of its libraries and its runtime.
+_LIBRARY_PATH = re.compile(r"(?:site|dist)-packages/|node_modules/|/vendor/|@v\d|\.pyx$")
+_RUNTIME_PATH = re.compile(
+    r"^(?:<|node:|internal/)|/lib(?:64)?/python\d|/Lib/.*\.py$"
+    r"|/(?:local/go|lib/go[^/]*+|libexec|x64)/src/"
+)
+# The frames of Java and .NET do not show where a library is installed.
+_LIBRARY_FUNCTION = re.compile(
+    r"(?:org\.(?:apache|springframework|hibernate|postgresql|eclipse|glassfish|jboss|jooq|json)"
+    r"|com\.(?:fasterxml|google|mysql|mongodb|zaxxer|amazonaws)|software\.amazon"
+    r"|io\.(?:netty|grpc|lettuce|vertx|quarkus|micrometer|opentelemetry)|okhttp3|okio|feign|reactor"
+    r"|Microsoft|Newtonsoft|Npgsql|Dapper|Polly|StackExchange)\."
+)
+_RUNTIME_FUNCTION = re.compile(r"(?:javax?|jakarta|jdk|(?:com\.)?sun|kotlinx?|scala|System)\.")
+_APPLICATION, _UNKNOWN, _LIBRARY, _RUNTIME = range(4)
+
 
 class Raised(NamedTuple):
     """One exception. A part that the text lacks is empty."""
@@ -55,6 +69,47 @@ class Raised(NamedTuple):
     frame: str
     #: The innermost frame of the application, if ``frame`` belongs to a library.
     caller: str = ""
+
+
+class _StackFrame(NamedTuple):
+    """One call in a stack trace. Either part may be empty."""
+
+    function: str
+    path: str
+
+    @property
+    def label(self) -> str:
+        """The function and its file, without the folder, which deployments change."""
+        file = self.path.replace("\\", "/").rpartition("/")[2]
+        return f"{self.function} ({file})" if self.function and file else self.function or file
+
+
+def _origin_of(frames: Iterable[_StackFrame]) -> tuple[str, str]:
+    """Return the labels of the innermost frame, which is the first, and of the application's
+    innermost frame, if that is another one. An application may itself be installed as a library,
+    so a library's frame is the next best choice."""
+    outer = iter(frames)
+    innermost = next(outer, _StackFrame("", ""))
+    own = innermost
+    own_distance = _RUNTIME
+    for frame in chain([innermost], outer):
+        distance = _distance_from_application(frame)
+        if distance < own_distance:
+            own = frame
+            own_distance = distance
+        if distance == _APPLICATION:
+            break
+    return innermost.label, "" if own is innermost else own.label
+
+
+def _distance_from_application(frame: _StackFrame) -> int:
+    path = frame.path.replace("\\", "/")
+    if _LIBRARY_PATH.search(path) or _LIBRARY_FUNCTION.match(frame.function):
+        return _LIBRARY
+    if _RUNTIME_PATH.search(path) or _RUNTIME_FUNCTION.match(frame.function):
+        return _RUNTIME
+    # JavaScript's built-in functions have no file, like .NET's code without debug symbols.
+    return _APPLICATION if path else _UNKNOWN
 
 
 def exceptions_in(text: str) -> list[Raised]:
@@ -71,7 +126,7 @@ def exceptions_in(text: str) -> list[Raised]:
 
 def _python(lines: list[str]) -> list[Raised]:
     found: list[Raised] = []
-    frames: list[Frame] = []
+    frames: list[_StackFrame] = []
     last = 0
     expects_heading = False
     previous = ""
@@ -79,7 +134,7 @@ def _python(lines: list[str]) -> list[Raised]:
         margin = _GROUP_MARGIN.match(line)
         content = line[margin.end() :] if margin else line
         if place := _PYTHON_FRAME.match(content):
-            frames.append(Frame(place[2] or "", place[1]))
+            frames.append(_StackFrame(place[2] or "", place[1]))
             expects_heading = True
         elif content.startswith(_PYTHON_LINKS) or (margin and content.startswith("-+-")):
             # A cause that was never raised has no frames.
@@ -89,7 +144,7 @@ def _python(lines: list[str]) -> list[Raised]:
         elif expects_heading and (heading := _HEADING.match(content)):
             if not margin or len(margin[1]) <= _TOP_GROUP_INDENT:
                 last = len(found)
-            found.append(Raised(heading[1], heading[2] or "", *origin_of(frames[::-1])))
+            found.append(Raised(heading[1], heading[2] or "", *_origin_of(frames[::-1])))
             frames = []
             expects_heading = False
         previous = content
@@ -103,7 +158,7 @@ def _python(lines: list[str]) -> list[Raised]:
 
 def _go(lines: list[str]) -> list[Raised]:
     heading = next(filter(None, map(_GO_HEADING.search, lines)), None)
-    frames: list[Frame] = []
+    frames: list[_StackFrame] = []
     for call, line in pairwise(lines):
         if frames and call.startswith(("goroutine ", "created by ")):
             break
@@ -112,11 +167,11 @@ def _go(lines: list[str]) -> list[Raised]:
             if function in ("panic", "runtime.gopanic"):  # The frames so far only recovered.
                 frames.clear()
             elif not function.startswith(_GO_RUNTIME):
-                frames.append(Frame(function.rpartition("/")[2], place[1]))
+                frames.append(_StackFrame(function.rpartition("/")[2], place[1]))
     if heading:
-        return [Raised(heading[1], heading[2], *origin_of(frames))]
+        return [Raised(heading[1], heading[2], *_origin_of(frames))]
     has_panic = any(line.startswith("panic(") for line in lines)
-    return [Raised("panic", "", *origin_of(frames))] if has_panic else []
+    return [Raised("panic", "", *_origin_of(frames))] if has_panic else []
 
 
 def _with_at_frames(lines: list[str]) -> list[Raised]:
@@ -142,7 +197,7 @@ def _with_at_frames(lines: list[str]) -> list[Raised]:
 
 def _raised(headings: list[str], lines: list[str]) -> list[Raised]:
     """Return an exception if one of ``headings`` names it. Its frame is the first in ``lines``."""
-    frame, caller = origin_of(_first_frames(lines))
+    frame, caller = _origin_of(_first_frames(lines))
     texts = [_INTRODUCTION.sub("", line, count=1) for line in reversed(headings)]
     for find in (_TYPED_HEADING.match, _TYPED_HEADING.search, _HEADING.match)[: 3 if frame else 1]:
         if heading := next(filter(None, map(find, texts)), None):
@@ -150,7 +205,7 @@ def _raised(headings: list[str], lines: list[str]) -> list[Raised]:
     return []
 
 
-def _first_frames(lines: list[str]) -> Iterator[Frame]:
+def _first_frames(lines: list[str]) -> Iterator[_StackFrame]:
     """Yield the frames up to the next exception."""
     for line in dropwhile(lambda line: not _AT_FRAME.match(line), lines):
         if found := _AT_FRAME.match(line):
@@ -159,12 +214,12 @@ def _first_frames(lines: list[str]) -> Iterator[Frame]:
             return
 
 
-def _at_frame(text: str) -> Frame:
+def _at_frame(text: str) -> _StackFrame:
     function, parenthesis, rest = text.partition("(")
     if not parenthesis:  # An anonymous function of JavaScript has only a place.
         place = _PLACE.match(text)
-        return Frame("", (place and place[1]) or text)
+        return _StackFrame("", (place and place[1]) or text)
     place = _DOTNET_PLACE.search(rest) or _PLACE.match(rest)
     # Java puts a module and its version before the class.
     function = function.strip().rpartition("/")[2]
-    return Frame(function, next(filter(None, place.groups()), "") if place else "")
+    return _StackFrame(function, next(filter(None, place.groups()), "") if place else "")

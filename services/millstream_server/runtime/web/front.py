@@ -24,10 +24,10 @@ from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.console import Console, authority_of
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
+from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, Response, respond_text, respond_whole
 from millstream_server.runtime.web.routes import HttpError, Route, RouteTable, any_request, path_of
-from millstream_server.runtime.web.rpc_translation import RpcTranslation
 from millstream_server.runtime.web.statuses import Status
 
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
@@ -41,6 +41,51 @@ _CONTENT_TYPES = (
     "application/connect+json or application/connect+proto for a stream, or "
     "application/grpc-web or application/grpc-web-text for either"
 )
+
+
+class RpcTranslation:
+    """Translates a call of gRPC-Web or Connect to and from gRPC's messages. Implements
+    ``Translation``."""
+
+    def __init__(
+        self,
+        method: MethodDescriptor,
+        protocol: WebProtocol,
+        response: Response,
+        converter: Converter,
+    ) -> None:
+        self._method = method
+        self._protocol = protocol
+        self._response = response
+        self._converter = converter
+        self._warnings: list[str] = []
+
+    def timeout_s(self) -> float | None:
+        """See ``Translation``."""
+        return self._protocol.timeout_s()
+
+    async def request(self, body: bytes) -> bytes:
+        """See ``Translation``."""
+        data = await self._converter.request(self._protocol.request, body)
+        if self._protocol.is_json:
+            convert = partial(request_from_json, self._method)
+            data, self._warnings = await self._converter.request(convert, data)
+        return data
+
+    def begin(self) -> None:
+        """See ``Translation``."""
+        self._response.begin()
+
+    async def send(self, message: bytes) -> None:
+        """See ``Translation``."""
+        if self._protocol.is_json:
+            convert = partial(response_to_json, self._method, self._warnings)
+            message = await self._converter.run(convert, message)
+        await self._response.send(message)
+
+    def end(self, status: Status) -> None:
+        """See ``Translation``."""
+        self._response.end(status)
 
 
 class WebFront:

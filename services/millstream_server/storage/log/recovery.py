@@ -24,7 +24,7 @@ evicted instead, so the log never ends below its archive.
 """
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 from msgspec import Struct
@@ -49,7 +49,6 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
-from millstream_server.storage.log.archived_damage import start_after_damage
 from millstream_server.storage.log.damaged_folder import DamagedFolder
 from millstream_server.storage.log.log_files import LogState
 from millstream_server.storage.log.segment_listing import SegmentListing
@@ -266,7 +265,7 @@ class LogRecovery:
         """Set aside the segments up to the last corrupt record that is archived, and return the
         others. They are set aside too if a gap separates them from the archive."""
         segments = [self._listing.segment(name) for name in names]
-        start = start_after_damage(segments, self._local_start, self._archived_end)
+        start = _start_after_archived_corruption(segments, self._local_start, self._archived_end)
         kept = names
         if start > self._local_start:
             _, newest = self._snapshots.replay_start(sys.maxsize, start)
@@ -595,3 +594,31 @@ class _CorruptionFoundError(Exception):
     def __init__(self, corruption: LogDamagedError) -> None:
         super().__init__(str(corruption))
         self.corruption = corruption
+
+
+def _start_after_archived_corruption(
+    segments: Iterable[Segment], start_offset: int, archived_end: int
+) -> int:
+    """Return the lowest local start offset from which the segments are intact up to
+    ``archived_end``. The log can evict the corrupt segments below it instead of truncating, because
+    they are archived. This reads all bytes of the segments. Raises OSError."""
+    reached = start_offset
+    for segment in segments:
+        if reached >= archived_end or segment.base_offset > archived_end:
+            break
+        if segment.base_offset > reached:
+            start_offset = segment.base_offset
+        reached = max(start_offset, _intact_end(segment))
+    return start_offset if reached >= archived_end else archived_end
+
+
+def _intact_end(segment: Segment) -> int:
+    end = segment.base_offset
+    if isinstance(segment, SealedSegment) and not segment.has_intact_rows():
+        return end
+    with suppress(CorruptSegmentError), segment.store.reading() as file:
+        for placed in scan_batches(file, 0, file.size()):
+            if placed.header.base_offset != end:
+                break
+            end = placed.header.next_offset
+    return end

@@ -15,9 +15,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.settings import jwt_config
 from millstream_server.security.authentication.jwt import key_cache
-from millstream_server.security.authentication.jwt.key_cache import PAUSE_MS
+from millstream_server.security.authentication.jwt.key_cache import (
+    JWKS_BYTES_MAX,
+    PAUSE_MS,
+    read_jwks,
+)
 from millstream_server.security.authentication.jwt.logins import JwtLogins
-from millstream_server.security.authentication.jwt.source import BYTES_MAX, read_jwks
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Provider, Signer, jwks_of
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import until
@@ -184,7 +187,7 @@ def test_redirects_are_not_followed(provider, tmp_path):
 
 
 def test_a_large_jwks_is_rejected(provider):
-    provider.body += b" " * BYTES_MAX
+    provider.body += b" " * JWKS_BYTES_MAX
     with pytest.raises(ValueError, match="more than 1048576 bytes"):
         read_jwks(config_of(provider.url), 60)
 

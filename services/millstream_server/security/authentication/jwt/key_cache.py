@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
 
 import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.network.http_client import tls_context
+from millstream_server.runtime.network.http_client import request, tls_context
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.jwt.keys import (
     Key,
@@ -16,7 +17,6 @@ from millstream_server.security.authentication.jwt.keys import (
     KeySet,
     parse_jwks,
 )
-from millstream_server.security.authentication.jwt.source import read_jwks
 from millstream_server.security.config import JwtConfig
 
 _log = structlog.get_logger()
@@ -27,6 +27,8 @@ _WARNING_PERIOD_MS = 60_000
 # These limit the memory that unauthenticated clients can hold.
 _WAITING_MAX = 128
 _UNKNOWN_MAX = 1024
+
+JWKS_BYTES_MAX = 1024 * 1024
 
 
 class KeyCache:
@@ -191,6 +193,35 @@ class KeyCache:
             self._warned_ms = now_ms
             effect = "the previous keys stay in use" if self._keys else "JWT logins fail"
             _log.warning("cannot load the JWKS", source=self._source, reason=reason, effect=effect)
+
+
+def read_jwks(config: JwtConfig, timeout_s: float) -> bytes:
+    """Read the JWKS from its file or URL. Blocks, and raises OSError or ValueError."""
+    if config.jwks_file:
+        with open(config.jwks_file, "rb") as file:
+            content = file.read(JWKS_BYTES_MAX + 1)
+    else:
+        content = _download(config, timeout_s)
+    if len(content) > JWKS_BYTES_MAX:
+        raise ValueError(f"the content has more than {JWKS_BYTES_MAX} bytes")
+    return content
+
+
+def _download(config: JwtConfig, timeout_s: float) -> bytes:
+    response = request(
+        "GET",
+        config.jwks_url,
+        {"Accept": "application/jwk-set+json, application/json"},
+        tls=lambda: tls_context(config.jwks_ca_file),
+        timeout_s=timeout_s,
+        read_bytes=JWKS_BYTES_MAX + 1,
+        # Setting a proxy for notifications must not break the logins of an internal provider.
+        use_proxy=False,
+    )
+    if response.status != HTTPStatus.OK:
+        hint = ", and redirects are not followed" if "Location" in response.headers else ""
+        raise ValueError(f"the HTTP status is {response.status}{hint}")
+    return response.body
 
 
 def _try_again(problem: str) -> ServiceError:
