@@ -32,7 +32,7 @@ class FollowedImage:
         self.image: Image = EMPTY_IMAGE
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
-        """See ``MetadataPlane``."""
+        """Call ``subscriber`` after every change of the image, and at once if an image is known."""
         self._subscribers.append(subscriber)
         if self.image.version:
             self._notify(subscriber, delta_between(EMPTY_IMAGE, self.image))
@@ -44,7 +44,7 @@ class FollowedImage:
         return unsubscribe
 
     async def wait_for_version(self, version: int, timeout_ms: int) -> Image:
-        """See ``MetadataPlane``."""
+        """Return the image once it has at least this version. Raises ServiceError."""
         if self.image.version >= version:
             return self.image
         if self._stopped:

@@ -82,7 +82,7 @@ class NodeSessionClient:
         self.refusal: ServiceError | None = None
 
     def in_session(self) -> bool:
-        """See ``NodePlane``."""
+        """Return True while this node holds the lease of its session."""
         return self._lease.is_held(self._followed.image.version, self._clock.monotonic_ms())
 
     def ask_to_stop(self) -> None:
@@ -91,7 +91,7 @@ class NodeSessionClient:
         self._send_now.set()
 
     def report_log_dir_offline(self) -> None:
-        """See ``NodePlane``."""
+        """Report the failure of the log directory in a heartbeat, which is sent at once."""
         self._log_dir_offline = True
         self._send_now.set()
 

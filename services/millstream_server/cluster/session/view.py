@@ -88,17 +88,17 @@ class ClusterView:
 
     @property
     def image(self) -> Image:
-        """See ``MetadataPlane``."""
+        """The newest image that this node knows."""
         return self._followed.image
 
     @property
     def voters(self) -> Mapping[int, str]:
-        """See ``MetadataPlane``."""
+        """The address of each voter of the metadata quorum, as far as this node knows."""
         return self._channels.voters
 
     @property
     def node_epoch(self) -> int:
-        """See ``NodePlane``."""
+        """The epoch of this node's registration, or 0 if it has none."""
         return self._session.node_epoch if self._session is not None else 0
 
     async def start(self) -> None:
@@ -117,11 +117,11 @@ class ClusterView:
         await self._channels.close()
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
-        """See ``MetadataPlane``."""
+        """Call ``subscriber`` after every change of the image, and at once if an image is known."""
         return self._followed.subscribe(subscriber)
 
     async def wait_for_version(self, version: int, *, timeout_ms: int | None = None) -> Image:
-        """See ``MetadataPlane``."""
+        """Return the image once it has at least this version. Raises ServiceError."""
         return await self._followed.wait_for_version(version, self._timeout_ms(timeout_ms))
 
     async def execute(
@@ -131,38 +131,42 @@ class ClusterView:
         timeout_ms: int | None = None,
         caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
-        """See ``MetadataPlane``."""
+        """Execute a write on the active controller. The partitions that it creates count against
+        the caller's quota. Raises ServiceError."""
         execute = partial(self._requests.execute, request, self._timeout_ms(timeout_ms), caller)
         if caller is None or not caller.account.limited:
             return await execute()
         return await within_quota(request, caller, self.image, execute, self.wait_for_version)
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:
-        """See ``MetadataPlane``."""
+        """Return an image with every write that was acknowledged before this call. Raises
+        ServiceError."""
         milliseconds = self._timeout_ms(timeout_ms)
         version = await self._client.read_barrier(milliseconds)
         return await self._followed.wait_for_version(version, milliseconds)
 
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:
-        """See ``MetadataPlane``."""
+        """Ask a metadata node to describe the quorum. Raises ServiceError."""
         return await self._client.describe_quorum()
 
     async def alter_quorum(
         self, request: pb.AlterQuorumRequest, timeout_ms: int, caller: Caller
     ) -> pb.AlterQuorumResponse:
-        """See ``MetadataPlane``."""
+        """Change the members of the quorum on the active controller. Raises ServiceError."""
         return await self._client.alter_quorum(request, timeout_ms, caller)
 
     def in_touch(self) -> bool:
-        """See ``MetadataPlane``."""
+        """Return False if this node has a session that is not valid, so that its image may be out
+        of date."""
         return self._session is None or self._session.in_session()
 
     def in_session(self) -> bool:
-        """See ``NodePlane``."""
+        """Return True if this node has a session, and the session is valid."""
         return self._session is not None and self._session.in_session()
 
     async def wait_registered(self, *, timeout_ms: int | None = None) -> int:
-        """See ``NodePlane``."""
+        """Return the node epoch, once the image shows this node as registered and not fenced.
+        Raises ServiceError."""
         session = self._own_session()
         deadline_ms = self._clock.monotonic_ms() + self._timeout_ms(timeout_ms)
         was_refused = False
@@ -189,7 +193,8 @@ class ClusterView:
             await asyncio.sleep(_POLL_S)
 
     async def drain(self, *, timeout_ms: int) -> bool:
-        """See ``NodePlane``."""
+        """Notify the controller that this node wants to stop, and wait until other nodes have taken
+        over its work. Returns False if the timeout expires first."""
         session = self._own_session()
         if self._asked_to_stop_ms is None:
             self._asked_to_stop_ms = self._clock.monotonic_ms()
@@ -206,7 +211,7 @@ class ClusterView:
         return True
 
     def report_log_dir_offline(self) -> None:
-        """See ``NodePlane``."""
+        """Notify the controller that the log directory has failed."""
         self._own_session().report_log_dir_offline()
 
     def _note_controller(self, delta: Delta) -> None:

@@ -65,15 +65,15 @@ class CoordinatorCalls:
         self._stream_number = 0
 
     def serves(self, group_id: str) -> bool:
-        """See ``LocalCoordinator``."""
+        """Return True if the group's shard is loaded on this node."""
         return self._shards.serves(group_id)
 
     async def answer(self, method: str, request: Any, access: Access) -> Message:
-        """See ``LocalCoordinator``."""
+        """Serve a unary call. Raises ServiceError."""
         return await self._unary[method](request, access)
 
     async def session(self, first: pb.SessionRequest, caller: Caller, stream: Stream) -> None:
-        """See ``LocalCoordinator``."""
+        """Serve a member whose first message has been read. Raises ServiceError."""
         if self._streams >= self._config.streams_max:
             raise ServiceError(Reason.THROTTLED, "too many members are connected")
         self._stream_number += 1

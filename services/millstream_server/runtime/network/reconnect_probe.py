@@ -16,7 +16,7 @@ class TcpReconnectProbe:
     """Opens a TCP connection and closes it again."""
 
     async def is_refused(self, host: str, port: int, timeout_ms: int) -> bool:
-        """See ``ReconnectProbe``."""
+        """Open a TCP connection and close it. Returns True only if the host refused it."""
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 _, writer = await asyncio.open_connection(host, port)

@@ -50,7 +50,8 @@ class CheckedStream:
         self.send_initial_metadata = stream.send_initial_metadata
 
     async def read(self) -> Any:
-        """See ``Stream``. Raises ServiceError if the request is denied."""
+        """Return the next request after checking its permissions. Raises ServiceError if it is
+        denied."""
         request = await self._stream.read()
         if request is not grpc.aio.EOF:
             await self._access.check(self._resources(request))

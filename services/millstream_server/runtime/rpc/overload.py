@@ -38,7 +38,7 @@ class OverloadMetrics(Collector):
         self._budget = budget
 
     def collect(self) -> Iterator[Metric]:
-        """See ``Collector``."""
+        """Yield the time of overload and the number of waiting clients."""
         yield CounterMetricFamily(
             "millstream_overloaded_seconds",
             "Time during which clients sent more work than the node could do.",

@@ -199,7 +199,8 @@ class _Wrapper:
         return MethodMetrics(self._table.metrics, kind, self._service.name, self._row.method)
 
     async def logs_in(self, caller: Caller, context: Context) -> bool:
-        """See ``CallTable``."""
+        """Return True if the call's metadata logs its client in. A failed login counts as a failed
+        call, and raises ServiceError."""
         gate, peer, begin_s = self._table.gate, context.peer(), time.perf_counter()
         if gate is None or self._nodes_only:
             return False

@@ -37,11 +37,11 @@ class SystemClock:
     """
 
     def monotonic_ms(self) -> int:
-        """See ``Clock``."""
+        """Return the time of a clock that also runs while the machine is suspended."""
         return time.clock_gettime_ns(SESSION_CLOCK) // 1_000_000
 
     def wall_ms(self) -> int:
-        """See ``Clock``."""
+        """Return the milliseconds since 1970."""
         return time.time_ns() // 1_000_000
 
 
@@ -52,7 +52,7 @@ class SystemFile:
         self._descriptor = descriptor
 
     def read(self, position: int, length: int) -> bytes:
-        """See ``File``."""
+        """Read ``length`` bytes, or up to the end of the file. A short read is continued."""
         data = os.pread(self._descriptor, length, position)
         if len(data) == length or not data:
             return data
@@ -66,7 +66,7 @@ class SystemFile:
         return b"".join(pieces)
 
     def write(self, position: int, buffers: Sequence[bytes | memoryview]) -> None:
-        """See ``File``."""
+        """Write all buffers at a position. A short write is continued."""
         if len(buffers) == 1:
             done, total = os.pwrite(self._descriptor, buffers[0], position), len(buffers[0])
         else:
@@ -78,33 +78,33 @@ class SystemFile:
                 done += os.pwrite(self._descriptor, rest[done:], position + done)
 
     def truncate(self, size: int) -> None:
-        """See ``File``."""
+        """Truncate the file to ``size`` bytes."""
         os.ftruncate(self._descriptor, size)
 
     def size(self) -> int:
-        """See ``File``."""
+        """Return the length of the file."""
         return os.fstat(self._descriptor).st_size
 
     def sync(self) -> None:
-        """See ``File``."""
+        """Flush the data and the size to the disk."""
         sync_data(self._descriptor)
 
     def allocate(self, position: int, length: int) -> None:
-        """See ``File``."""
+        """Reserve blocks without changing the size, if the file system supports that."""
         preallocate(self._descriptor, position, length)
 
     def reserved(self) -> int:
-        """See ``File``."""
+        """Return the size of the blocks that are allocated after the end of the file."""
         found = os.fstat(self._descriptor)
         blocks = -(-found.st_size // found.st_blksize)  # rounded up: the last one may be partial
         return max(0, found.st_blocks * _STAT_BLOCK_BYTES - blocks * found.st_blksize)
 
     def drop_cache(self) -> None:
-        """See ``File``."""
+        """Drop the file's clean pages from the page cache."""
         drop_cached_pages(self._descriptor)
 
     def close(self) -> None:
-        """See ``File``."""
+        """Finish the submitted jobs, and stop the thread."""
         if self._descriptor >= 0:
             descriptor, self._descriptor = self._descriptor, -1
             os.close(descriptor)
@@ -124,14 +124,15 @@ class SystemFiles:
     """The machine's file system."""
 
     def open(self, path: str, *, create: bool = False, read_only: bool = False) -> File:
-        """See ``Files``."""
+        """Open a file that child processes do not inherit."""
         flags = os.O_RDONLY if read_only else os.O_RDWR
         return SystemFile(
             os.open(path, flags | os.O_CLOEXEC | (os.O_CREAT if create else 0), 0o644)
         )
 
     def exists(self, path: str) -> bool:
-        """See ``Files``."""
+        """Return True if the path exists. Unlike ``os.path.exists``, this raises the errors of a
+        failing disk."""
         try:
             os.stat(path)
         except (FileNotFoundError, NotADirectoryError):
@@ -139,27 +140,27 @@ class SystemFiles:
         return True
 
     def list_directory(self, path: str) -> list[str]:
-        """See ``Files``."""
+        """Return the sorted names in a directory."""
         return sorted(os.listdir(path))
 
     def make_directory(self, path: str, *, private: bool = False) -> None:
-        """See ``Files``."""
+        """Create a directory and its parents, unless they exist."""
         os.makedirs(path, 0o700 if private else 0o777, exist_ok=True)
 
     def rename(self, source: str, target: str) -> None:
-        """See ``Files``."""
+        """Rename atomically, replacing an existing file."""
         os.replace(source, target)
 
     def remove(self, path: str) -> None:
-        """See ``Files``."""
+        """Remove a file."""
         os.remove(path)
 
     def remove_tree(self, path: str) -> None:
-        """See ``Files``."""
+        """Remove a directory with everything in it."""
         shutil.rmtree(path)
 
     def sync_directory(self, path: str) -> None:
-        """See ``Files``."""
+        """Flush a directory's entries to the disk."""
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             sync_all(descriptor)
@@ -167,12 +168,12 @@ class SystemFiles:
             os.close(descriptor)
 
     def disk_usage(self, path: str) -> tuple[int, int]:
-        """See ``Files``."""
+        """Return the total and the free bytes of the path's file system."""
         usage = shutil.disk_usage(path)
         return usage.total, usage.free
 
     def lock_directory(self, path: str) -> DirectoryLock:
-        """See ``Files``."""
+        """Lock a directory with ``flock``. Raises BlockingIOError if it is locked already."""
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -195,7 +196,8 @@ class ThreadTeam:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
 
     def __call__(self, jobs: Sequence[Callable[[], None]]) -> None:
-        """See ``RunAll``."""
+        """Run the jobs in parallel and wait for all of them. Then raise the first job's error, if
+        any failed."""
         if len(jobs) < 2:
             run_in_turn(jobs)
             return
@@ -229,21 +231,21 @@ class ThreadExecutor:
     def submit(
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
-        """See ``Executor``."""
+        """Queue a job for the thread. ``done`` is called on the event loop."""
         self._pending += 1
         self._jobs.put((job, done))
 
     def post(self, callback: Callable[[], None]) -> None:
-        """See ``Executor``."""
+        """Schedule a callback on the event loop, unless the loop is closed."""
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(callback)
 
     def pending(self) -> int:
-        """See ``Executor``."""
+        """The number of submitted jobs that have not finished."""
         return self._pending
 
     def close(self) -> None:
-        """See ``Executor``."""
+        """Finish the submitted jobs, and stop the thread."""
         self._jobs.put(None)
         self._thread.join()
 

@@ -85,7 +85,7 @@ class Web(Protocol):
     """Handles every request that is not gRPC."""
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
-        """See ``HttpHandler``. ``find_handler`` looks up the server's gRPC handlers."""
+        """Serve one HTTP request. ``find_handler`` looks up the server's gRPC handlers."""
 
     def http1_connection(
         self,

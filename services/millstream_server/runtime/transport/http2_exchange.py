@@ -46,23 +46,24 @@ class Http2Exchange:
         self.task = start_client_task(share, handler(request, self))
 
     def stream_lost(self, code: int | None, reason: str) -> None:
-        """See ``StreamOwner``."""
+        """Abandon the request and cancel its handler, because the stream was reset or the client is
+        gone."""
         self._lost = True
         if self.on_abandoned is not None:
             self.on_abandoned()
         self.task.cancel()
 
     def message_refused(self, fault: MessageFault) -> None:
-        """See ``StreamOwner``."""
+        """Make ``body`` raise the fault."""
         self._fault = fault
         self._arrived.set()
 
     def data_ended(self) -> None:
-        """See ``StreamOwner``."""
+        """Resume ``body``, because the whole request has arrived."""
         self._arrived.set()
 
     async def body(self, timeout_s: float) -> bytes:
-        """See ``Exchange``."""
+        """Wait for the whole body. Raises MessageFault or TimeoutError."""
         if not self._arrived.is_set():
             async with asyncio.timeout(timeout_s):
                 await self._arrived.wait()
@@ -71,7 +72,7 @@ class Http2Exchange:
         return await self.stream.receive() or b""
 
     def respond(self, status: int, fields: Fields) -> None:
-        """See ``Exchange``."""
+        """Send the status and the headers in a HEADERS frame."""
         if not self._lost:
             block = encode_fields([(b":status", b"%d" % status), *fields])
             self._outbox.control(
@@ -79,13 +80,13 @@ class Http2Exchange:
             )
 
     async def write(self, data: bytes | memoryview) -> None:
-        """See ``Exchange``."""
+        """Send a part of the response, and wait while too much of it is queued."""
         if not self._lost:
             self._outbox.data(self.stream.outbox, data)
             await self.stream.drain()
 
     def end(self, data: bytes) -> None:
-        """See ``Exchange``."""
+        """Send the last part of the response, and end the stream."""
         if not self._lost:
             self._outbox.data(self.stream.outbox, data)
             self._end_stream(self.stream, b"")

@@ -101,7 +101,8 @@ class PendingLogin:
         self._timer = self._loop.call_later(_LIFETIME_S, self._expire)
 
     async def screen(self, method: bytes, path: bytes, fields: Fields) -> Anonymous | None:
-        """See ``Screen``. After a valid login, the connection is no longer counted."""
+        """Return how to serve a request without a login, or None if the request logs the connection
+        in. The connection is then no longer counted."""
         anonymous = await self._pending_logins.screen(method, path, fields, self.peer)
         if anonymous is None:
             self.forget()

@@ -52,7 +52,7 @@ class ScreenedConnection(ServerConnection):
         self._stalled_frames = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Count the connection as a pending login, and apply the limits for such connections."""
         self._pending_login = self._pending_logins.add(self, cast("asyncio.Transport", transport))
         super().connection_made(transport)
         if self._pending_login is not None:
@@ -64,7 +64,7 @@ class ScreenedConnection(ServerConnection):
             )
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``. A pending login is counted until its socket closes."""
+        """Stop counting a pending login, because its socket has closed."""
         super().connection_lost(exc)
         if self._pending_login is not None:
             self._pending_login.forget()
@@ -163,7 +163,7 @@ class ScreenedConnection(ServerConnection):
             super()._stream_closed()
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
-        """See ``Accepted``."""
+        """Return the tasks of the running handlers, and that of a login in progress."""
         return [*super().tasks(), *filter(None, [self._screening])]
 
     def _lost(self, reason: str) -> None:

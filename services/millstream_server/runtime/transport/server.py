@@ -36,7 +36,8 @@ class _Details(grpc.HandlerCallDetails):
 
 
 class Server(grpc.aio.Server):
-    """See ``grpc.aio.Server``. Handlers are asynchronous; a synchronous one must not block."""
+    """An implementation of ``grpc.aio.Server`` on asyncio's transports. Handlers are asynchronous;
+    a synchronous one must not block."""
 
     def __init__(
         self,
@@ -80,13 +81,13 @@ class Server(grpc.aio.Server):
     def add_generic_rpc_handlers(
         self, generic_rpc_handlers: Iterable[grpc.GenericRpcHandler]
     ) -> None:
-        """See ``grpc.aio.Server``."""
+        """Add handlers that look a method up for each call."""
         self._generic.extend(generic_rpc_handlers)
 
     def add_registered_method_handlers(
         self, service_name: str, method_handlers: Mapping[str, Handler]
     ) -> None:
-        """See ``grpc.aio.Server``."""
+        """Set the handlers of these methods, replacing any earlier ones."""
         for name, handler in method_handlers.items():
             self._handlers[f"/{service_name}/{name}"] = handler
 
@@ -101,7 +102,8 @@ class Server(grpc.aio.Server):
         self._expires = applies_to
 
     def add_insecure_port(self, address: str) -> int:
-        """See ``grpc.aio.Server``. Raises RuntimeError when the address cannot be used."""
+        """Bind a port without TLS, and return its number. Raises RuntimeError if the address cannot
+        be used."""
         return self._add_port(address, None)
 
     def add_tls_port(self, address: str, tls: TlsContext) -> int:
@@ -109,7 +111,7 @@ class Server(grpc.aio.Server):
         return self._add_port(address, tls)
 
     def add_secure_port(self, address: str, server_credentials: grpc.ServerCredentials) -> int:
-        """See ``grpc.aio.Server``. gRPC's credentials cannot be read: use ``add_tls_port``."""
+        """Always fail, because gRPC's credentials cannot be read. Use ``add_tls_port``."""
         raise NotImplementedError("use add_tls_port")
 
     def _add_port(self, address: str, tls: TlsContext | None) -> int:
@@ -117,7 +119,7 @@ class Server(grpc.aio.Server):
         return self._listeners[-1].port
 
     async def start(self) -> None:
-        """See ``grpc.aio.Server``."""
+        """Accept connections on all bound ports."""
         limiter = None if self._pending_logins is None else self._pending_logins.limiter
         for listener in self._listeners:
             listener.start(self._new_connection, self._lost, limiter)
@@ -198,7 +200,7 @@ class Server(grpc.aio.Server):
         return None
 
     async def stop(self, grace: float | None) -> None:
-        """See ``grpc.aio.Server``."""
+        """Close the ports, give running calls ``grace`` seconds to finish, and cancel the rest."""
         for listener in self._listeners:
             await listener.close()
         tasks = self._tasks()

@@ -166,13 +166,13 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     # From the stream
 
     def stream_lost(self, code: int | None, reason: str) -> None:
-        """See ``StreamOwner``: the client cancelled the call, or is gone."""
+        """Cancel the handler, because the client has cancelled the call or is gone."""
         self.abandon()
         if self.task is not None:
             self.task.cancel()
 
     def message_refused(self, fault: MessageFault) -> None:
-        """See ``StreamOwner``."""
+        """Fail the call with the status of the fault."""
         self._refuse(fault.code, str(fault))
 
     def data_ended(self) -> None:
@@ -270,7 +270,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     # The context
 
     async def read(self) -> Any:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the next request, or ``grpc.aio.EOF`` after the last one."""
         if self._received and time_is_up():
             await yield_time_slice()
         try:
@@ -307,11 +307,11 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         return self.stream.send_now(serialize(message) if serialize is not None else message)
 
     def when_drained(self: "ServerCall[Stream]", callback: Callable[[], None]) -> None:
-        """See ``Stream.when_drained``."""
+        """Call ``callback`` when more responses may be sent."""
         self.stream.when_drained(callback)
 
     async def write(self, message: Any) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Send a response, and wait while too much data is queued."""
         if self._aborted is not None:
             raise self._aborted
         if self._finished:
@@ -325,7 +325,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             await yield_time_slice()
 
     async def send_initial_metadata(self, initial_metadata: Any) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Send the response headers. Raises UsageError if they were sent already."""
         if self._headers_sent:
             raise grpc.aio.UsageError("Send initial metadata failed: already sent")
         if self._finished:
@@ -359,7 +359,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     async def abort(
         self, code: grpc.StatusCode, details: str = "", trailing_metadata: Any = ()
     ) -> NoReturn:
-        """See ``grpc.aio.ServicerContext``."""
+        """Set the status of the call, and raise AbortError to leave the handler."""
         if self._aborted is not None:
             raise grpc.aio.UsageError("Abort already called!")
         if code is _S.OK:
@@ -372,53 +372,54 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         raise self._aborted
 
     async def abort_with_status(self, status: grpc.Status) -> NoReturn:
-        """See ``grpc.aio.ServicerContext``."""
+        """Like ``abort``, with the parts of a ``grpc.Status``."""
         await self.abort(status.code, status.details, status.trailing_metadata)
 
     def set_trailing_metadata(self, trailing_metadata: Any) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Set the metadata that is sent with the status."""
         self._trailing = tuple(trailing_metadata)
 
     def trailing_metadata(self) -> Any:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the metadata that will be sent with the status."""
         return self._trailing
 
     def invocation_metadata(self) -> Any:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the metadata that the client has sent."""
         return self._metadata
 
     def set_code(self, code: grpc.StatusCode) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Set the status code with which the call will end."""
         self._code = _CODES.get(cast("Any", code), code)
 
     def set_details(self, details: str) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Set the message of the call's status."""
         self._details = details
 
     def code(self) -> grpc.StatusCode:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the status code that has been set."""
         return self._code
 
     def details(self) -> str:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the status message that has been set."""
         return self._details
 
     def set_compression(self, compression: grpc.Compression) -> None:
         """Do nothing. Responses are not compressed, because their records already are."""
 
     def disable_next_message_compression(self) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Do nothing, because responses are never compressed."""
 
     def peer(self) -> str:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the client's address, as a gRPC peer string."""
         return self._connection.peer
 
     def auth_context(self) -> Mapping[str, Iterable[bytes]]:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the names in the client's certificate."""
         return self._connection.auth_context
 
     def peer_identity_key(self) -> str | None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the key in ``auth_context`` that identifies the client, or None without a
+        certificate."""
         context = self._connection.auth_context
         for key in ("x509_subject_alternative_name", "x509_common_name"):
             if context.get(key):
@@ -426,24 +427,24 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         return None
 
     def peer_identities(self) -> Iterable[bytes] | None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the alternative names in the client's certificate, or else its common name."""
         key = self.peer_identity_key()
         return None if key is None else self._connection.auth_context[key]
 
     def time_remaining(self) -> float | None:  # type: ignore[override] # as grpc.aio does
-        """See ``grpc.aio.ServicerContext``."""
+        """Return the seconds until the deadline, or None if the call has none."""
         if self._deadline_s is None:
             return None
         return max(0.0, self._deadline_s - self._connection.loop.time())
 
     def add_done_callback(self, callback: Callable[[Any], None]) -> None:
-        """See ``grpc.aio.ServicerContext``."""
+        """Add a function to call when the call has ended."""
         self._callbacks.append(callback)
 
     def cancelled(self) -> bool:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return True if the call was cancelled."""
         return self._cancelled
 
     def done(self) -> bool:
-        """See ``grpc.aio.ServicerContext``."""
+        """Return True if the call has ended."""
         return self._finished

@@ -128,7 +128,7 @@ class ServerConnection(Connection, Accepted):
     # Connection setup
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Note the peer's address and certificate, and start the timeout for its preface."""
         self._read_scheduler = ReadScheduler(
             cast("asyncio.Transport", transport), self.window, self._share, self._parse
         )
@@ -162,14 +162,14 @@ class ServerConnection(Connection, Accepted):
     # Reading
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the buffer for the next read, which is small while reads are limited."""
         buffer = Connection.get_buffer(self, sizehint)
         if self._unlimited or not self._read_scheduler.limits_reads():
             return buffer
         return buffer[:SMALL_READ_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Check the client's preface, and process the frames that have arrived."""
         if self.ended:
             return
         self._received_s = self.loop.time()
@@ -349,16 +349,16 @@ class ServerConnection(Connection, Accepted):
 
     @property
     def peer(self) -> str:
-        """See ``CallConnection``."""
+        """The client's address, as a gRPC peer string."""
         return self._peer
 
     @property
     def auth_context(self) -> Mapping[str, Iterable[bytes]]:
-        """See ``CallConnection``."""
+        """The names in the client's certificate."""
         return self._auth_context
 
     def send_headers(self, stream: Stream, metadata: Fields) -> None:
-        """See ``CallConnection``."""
+        """Send the response headers, which precede the first message."""
         block = _FIRST_BLOCK + encode_fields(metadata) if metadata else _FIRST_BLOCK
         self.outbox.control(
             header_frames(stream.stream_id, block, FIRST_FRAME_MAX, end_stream=False)
@@ -372,7 +372,7 @@ class ServerConnection(Connection, Accepted):
         metadata: Fields,
         trailers_only: bool,
     ) -> None:
-        """See ``CallConnection``."""
+        """End a stream with its status, and report a failed call to ``on_failed``."""
         if code is grpc.StatusCode.OK and not details and not metadata:
             block = _OK_BLOCK
         else:
@@ -400,17 +400,17 @@ class ServerConnection(Connection, Accepted):
             self._stream_closed()
 
     def call_ended(self, call: ServerCall[Stream]) -> None:
-        """See ``CallConnection``."""
+        """Forget a call whose handler has returned."""
         self.calls.pop(call, None)
 
     # Closing
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
-        """See ``Accepted``."""
+        """Return the tasks of the running gRPC and HTTP handlers."""
         return [*self._web_tasks, *(call.task for call in self.calls if call.task is not None)]
 
     def close(self, code: ErrorCode = ErrorCode.NO_ERROR, message: str = "") -> None:
-        """See ``Connection``."""
+        """Close the connection, and report the reason if it is an error."""
         if code is not ErrorCode.NO_ERROR and not self.ended:
             self._on_refused(self._peer, message)
         super().close(code, message)

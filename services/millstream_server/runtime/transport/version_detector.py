@@ -39,7 +39,8 @@ class VersionDetector(Accepted):
         self._timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Hand the connection over if TLS has negotiated HTTP/2, and otherwise wait for its first
+        bytes."""
         self._transport = cast("asyncio.Transport", transport)
         tls = transport.get_extra_info("ssl_object")
         if tls is not None and tls.selected_alpn_protocol() == "h2":
@@ -52,11 +53,11 @@ class VersionDetector(Accepted):
         self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the free part of the buffer for the first bytes."""
         return self._buffer[self._size :]
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Once the first bytes show the HTTP version, hand them and the connection over to it."""
         self._size += nbytes
         first = self._buffer[: self._size]
         transport = self._transport
@@ -74,19 +75,19 @@ class VersionDetector(Accepted):
         self._on_opened(connection, cast("asyncio.Transport", transport))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Give up the detection, because the client has disconnected."""
         self._end()
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
-        """See ``Accepted``."""
+        """Return no tasks, because no request has begun."""
         return ()
 
     def shut_down(self) -> None:
-        """See ``Accepted``."""
+        """Close the connection at once, because it has no requests to finish."""
         self.close()
 
     def close(self) -> None:
-        """See ``Accepted``."""
+        """Abort the connection."""
         if self._transport is not None:
             self._transport.abort()
         self._end()

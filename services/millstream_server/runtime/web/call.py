@@ -108,20 +108,20 @@ class WebCall:
         return await self._translation.request(data)
 
     async def wait(self) -> None:
-        """See ``CallStream``. The whole request has already arrived when the call starts."""
+        """Return at once, because the whole request has arrived before the call starts."""
 
     async def receive(self) -> bytes | None:
-        """See ``CallStream``."""
+        """Return the only request, and None after that."""
         message, self._message = self._message, None
         return message
 
     async def send(self, message: bytes) -> None:
-        """See ``CallStream``."""
+        """Pass a response to the translation."""
         await self._translation.send(message)
 
     def send_headers(self, stream: "WebCall", metadata: Fields) -> None:
-        """See ``CallConnection``. The HTTP headers do not wait for this metadata, so it is sent
-        with the status."""
+        """Keep the metadata to send it with the status, because the HTTP headers do not wait for
+        it."""
         self._first_metadata = metadata
 
     def send_status(
@@ -132,11 +132,11 @@ class WebCall:
         metadata: Fields,
         trailers_only: bool,
     ) -> None:
-        """See ``CallConnection``."""
+        """End the response with the status and all metadata of the call."""
         self._translation.end(Status(code, details, self._first_metadata + metadata))
 
     def call_ended(self, call: "ServerCall[WebCall]") -> None:
-        """See ``CallConnection``."""
+        """Stop notifying the call when the client disconnects."""
         exchange = self._context.exchange
         # After a deadline, the connection may already serve its next request.
         if exchange.on_abandoned == call.abandon:

@@ -61,11 +61,11 @@ class RpcTranslation:
         self._warnings: list[str] = []
 
     def timeout_s(self) -> float | None:
-        """See ``Translation``."""
+        """Return the timeout from the request's headers. Raises ServiceError."""
         return self._protocol.timeout_s()
 
     async def request(self, body: bytes) -> bytes:
-        """See ``Translation``."""
+        """Unpack the message from the body, and convert it if it is JSON."""
         data = await self._converter.request(self._protocol.request, body)
         if self._protocol.is_json:
             convert = partial(request_from_json, self._method)
@@ -73,23 +73,23 @@ class RpcTranslation:
         return data
 
     def begin(self) -> None:
-        """See ``Translation``."""
+        """Send the response headers, if the protocol sends them before the status."""
         self._response.begin()
 
     async def send(self, message: bytes) -> None:
-        """See ``Translation``."""
+        """Send a response, as JSON if the request was JSON."""
         if self._protocol.is_json:
             convert = partial(response_to_json, self._method, self._warnings)
             message = await self._converter.run(convert, message)
         await self._response.send(message)
 
     def end(self, status: Status) -> None:
-        """See ``Translation``."""
+        """Send the status and end the response."""
         self._response.end(status)
 
 
 class WebFront:
-    """See ``Web``."""
+    """Serves the requests of one listener that are not gRPC. Implements ``Web``."""
 
     def __init__(
         self,
@@ -121,7 +121,7 @@ class WebFront:
         )
 
     def close(self) -> None:
-        """See ``Web``."""
+        """Stop the threads that convert and decompress bodies."""
         self._converter.close()
         self._decompressor.close()
 
@@ -134,13 +134,13 @@ class WebFront:
         on_lost: Callable[[Accepted], None],
         pending_logins: PendingLogins | None,
     ) -> Accepted:
-        """See ``Web``."""
+        """Create the server side of an HTTP/1.1 connection."""
         return Http1Connection(
             limits, held, share, self._timeout_s, answer, on_lost, self._on_refused, pending_logins
         )
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
-        """See ``Web``."""
+        """Check a request's origin and headers, and run the handler of its route."""
         route = self._routes.find(request)
         context = WebContext(
             request,

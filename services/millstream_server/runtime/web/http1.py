@@ -109,7 +109,7 @@ class Http1Connection(Accepted):
     # asyncio's side
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Start the idle timeout, and count the connection if the server requires a login."""
         self._transport = cast("asyncio.Transport", transport)
         self._peer = address_of(transport.get_extra_info("peername"))
         self._transport.set_write_buffer_limits(_BUFFERED_BYTES_MAX)
@@ -120,11 +120,11 @@ class Http1Connection(Accepted):
         _set_options(transport.get_extra_info("socket"), self._limits)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the buffer for the next read, which is small until the client has logged in."""
         return self._buffer if self._pending_login is None else self._buffer[:SMALL_READ_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Parse the input, later if the node is overloaded, or pass it to an upgraded protocol."""
         if self._discards_input:
             if self._upgrade is not None:
                 self._upgrade.receive(bytes(self._buffer[:nbytes]))
@@ -136,15 +136,15 @@ class Http1Connection(Accepted):
             self._share.run(self._parse)
 
     def pause_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Make ``write`` wait, because the client does not read."""
         self._writable.clear()
 
     def resume_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Let ``write`` continue."""
         self._writable.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Abandon the request in progress, and notify the server."""
         self._idle_timer.cancel()
         self._upgrade = None
         self._abandon()
@@ -280,7 +280,8 @@ class Http1Connection(Accepted):
     # ``Exchange``
 
     async def body(self, timeout_s: float) -> bytes:
-        """See ``Exchange``."""
+        """Wait for the whole body, after sending 100 Continue if the client expects it. Raises
+        MessageFault or TimeoutError."""
         if self._parser.expects_continue:
             if not self._body.bytes_max:
                 return b""
@@ -295,19 +296,20 @@ class Http1Connection(Accepted):
         return body
 
     def respond(self, status: int, fields: Fields) -> None:
-        """See ``Exchange``."""
+        """Send the status line and the headers."""
         closes = self._last or self._discards_input or not self._parser.allows_next
         self._response = ResponseEncoder(self._method, self._version, status, fields, closes=closes)
         self._send(self._response.begin())
 
     async def write(self, data: bytes | memoryview) -> None:
-        """See ``Exchange``."""
+        """Send a part of the response, and wait while the client does not read."""
         assert self._response is not None
         self._send(self._response.part(data))
         await self._writable.wait()
 
     def end(self, data: bytes) -> None:
-        """See ``Exchange``."""
+        """Send the last part of the response, and then serve the next request or close the
+        connection."""
         assert self._response is not None
         self._send(self._response.end(data))
         if self._transport.is_closing():
@@ -360,11 +362,11 @@ class Http1Connection(Accepted):
         self._idle_timer = self._loop.call_later(delay_s, self._check_idle)
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
-        """See ``Accepted``."""
+        """Return the tasks of the running handlers."""
         return self._tasks
 
     def shut_down(self) -> None:
-        """See ``Accepted``."""
+        """Close the connection after the request in progress."""
         self._last = self._shuts_down = True
         if self._upgrade is not None:
             self._upgrade.shut_down()
@@ -378,7 +380,7 @@ class Http1Connection(Accepted):
             self._transport.close()
 
     def close(self) -> None:
-        """See ``Accepted``."""
+        """Abort the connection."""
         self._discards_input = True
         self._transport.abort()
 

@@ -80,11 +80,11 @@ class WebSocket:
             self._timer = self._loop.call_later(_CLOSE_S, self._connection.close)
 
     def shut_down(self) -> None:
-        """See ``Upgrade``."""
+        """Close the WebSocket with a reason that asks the client to reconnect."""
         self.close(CloseReason.GOING_AWAY, "the node is closing the connection: connect again")
 
     def receive(self, data: bytes) -> None:
-        """See ``Upgrade``."""
+        """Process the client's frames, and close the WebSocket if it has sent too much."""
         self._input_bytes += len(data)
         if self._input_bytes > _INPUT_BYTES_MAX:
             self.close(CloseReason.POLICY_VIOLATION, "the client sent too much data")

@@ -21,7 +21,8 @@ class NodeLogins:
         self._verified: dict[tuple[str, str], int] = {}
 
     def node_id(self, host: str, proof: str) -> int | None:
-        """See ``NodeProofs``. A proof that was verified for a host is never limited there."""
+        """Return the node that a proof belongs to, or None if it is wrong. Raises ServiceError if
+        the host has sent too many wrong proofs, unless this proof was verified for it before."""
         if (node_id := self._verified.get((host, proof))) is not None:
             return node_id
         attempt = Attempt(Kind.NODE_PROOF, host, fingerprint=hash_of(proof))

@@ -109,13 +109,14 @@ class CallAccess(Access):
         self._is_resumable = False
 
     def allow_resumption(self) -> None:
-        """See ``Access``."""
+        """Make a change of the permissions end this call with a retriable error."""
         self._is_resumable = True
 
     def denial(
         self, kind: ResourceType, name: str | bytes | None, operation: Operation | None = None
     ) -> ServiceError | None:
-        """See ``Access``."""
+        """Return the error for a resource that the caller has named, or None if it is allowed. A
+        denial is written to the audit log."""
         if self._index is not self._authorizer.index:
             self._review()
         if name is None or self._decisions.get((kind, name, operation)):
@@ -137,7 +138,8 @@ class CallAccess(Access):
     def permits(
         self, kind: ResourceType, name: str | bytes, operation: Operation | None = None
     ) -> bool:
-        """See ``Access``."""
+        """Return True if a listing or a pattern may select this resource. While ACLs are not
+        enforced, it always may."""
         access_check = kind, name, operation
         allowed = self._decide(access_check)
         if self.enforced:
@@ -148,7 +150,8 @@ class CallAccess(Access):
         return True
 
     async def check(self, resources: Sequence[Resource]) -> None:
-        """See ``Access``."""
+        """Raise the first denial of these resources, after the image has caught up with the
+        quorum."""
         doubtful = [resource for resource in resources if not self._is_allowed(resource)]
         if not doubtful:
             return

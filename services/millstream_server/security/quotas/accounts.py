@@ -116,41 +116,41 @@ class ClientAccount(Account):
                 allowance.resume_all()
 
     def charge(self, quota: str, amount: float) -> None:
-        """See ``Account``."""
+        """Record usage, if this quota limits the client. A negative amount is a refund."""
         if (allowance := self._allowances.get(quota)) is not None:
             allowance.bucket.take(amount, self._time())
 
     def charge_write(self, size: int) -> bool:
-        """See ``Account``."""
+        """Record a request with ``size`` bytes of records. Returns True if the next must wait."""
         now_s, allowances = self._time(), self._allowances
         requests, written = allowances.get(REQUESTS), allowances.get(BYTES_IN)
         too_many = requests is not None and requests.bucket.take(1, now_s) > 0
         return (written is not None and written.bucket.take(size, now_s) > 0) or too_many
 
     def delay_ms(self, quotas: Sequence[str]) -> int:
-        """See ``Account``."""
+        """Return how long the client should wait before it uses these quotas again."""
         if (allowance := self._exceeded(quotas)) is None:
             return 0
         return _whole_ms(min(allowance.bucket.delay_s(self._time()), ADVICE_S_MAX))
 
     def excess(self, quotas: Sequence[str]) -> ServiceError | None:
-        """See ``Account``."""
+        """Return a THROTTLED error if one of these quotas is exceeded."""
         allowance = self._exceeded(quotas)
         return None if allowance is None else _throttled(allowance)
 
     def hold(self, quotas: Sequence[str], resume: Callable[[], None]) -> bool:
-        """See ``Account``."""
+        """If one of the quotas is exceeded, queue ``resume`` there and return True."""
         if (allowance := self._exceeded(quotas)) is not None:
             allowance.enqueue(resume)
         return allowance is not None
 
     def forget(self, resume: Callable[[], None]) -> None:
-        """See ``Account``."""
+        """Remove ``resume`` from the queues of all quotas."""
         for allowance in self._allowances.values():
             allowance.forget(resume)
 
     async def wait(self, quotas: Sequence[str]) -> None:
-        """See ``Account``."""
+        """Wait while one of the quotas is exceeded."""
         await self._wait(quotas, self._exceeded(quotas), briefly=False)
 
     async def _wait(
@@ -166,8 +166,8 @@ class ClientAccount(Account):
             allowance = self._exceeded(quotas)
 
     async def admit(self, quotas: Sequence[str], size: int, remaining_s: float | None) -> None:
-        """See ``Account``. A call that will be rejected waits too, which slows down a client that
-        retries immediately."""
+        """Wait briefly for the quotas, and raise ServiceError THROTTLED if that is not enough. A
+        call that will be rejected waits too, which slows down a client that retries immediately."""
         if (first := self._exceeded(quotas) or self._contended(quotas)) is None:
             return
         if self._delayed_bytes < _DELAYED_BYTES_MAX:
@@ -183,7 +183,7 @@ class ClientAccount(Account):
             raise self._rejection(allowance, allowance.reserve_retry(size))
 
     def connect(self, connection: str) -> None:
-        """See ``Account``."""
+        """Count a new connection. Raises ServiceError THROTTLED if the client has too many."""
         allowance = self._allowances.get(CONNECTIONS)
         if allowance is not None and connection not in allowance.connections:
             if len(allowance.connections) >= allowance.limit:

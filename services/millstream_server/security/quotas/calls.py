@@ -17,11 +17,12 @@ class CallQuotas:
 
     @property
     def active(self) -> bool:
-        """See ``Throttle``."""
+        """False while the cluster has no quotas."""
         return self._accounts.active
 
     async def admit(self, caller: Caller, row: Row, context: Context, size: int) -> Caller:
-        """See ``Throttle``."""
+        """Delay and charge a client's call, and return the caller with its account. Raises
+        ServiceError if a quota is still exceeded after the delay."""
         if row.quotas is None or _is_node(caller, context):
             return caller
         account = self._accounts.of(caller)

@@ -69,7 +69,8 @@ class Guard:
         plane.subscribe(self._note)
 
     async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
-        """See ``Gate``. A node has already authenticated the client of a call that it forwards."""
+        """Return the caller with its login and its permissions. A node has already authenticated
+        the client of a call that it forwards. Raises ServiceError."""
         if caller.listener.authentication_mode == "off" or not row.needs_login:
             return caller
         if not caller.forwarded:
@@ -81,7 +82,7 @@ class Guard:
 
     @asynccontextmanager
     async def watching(self, caller: Caller, *, resumable: bool) -> AsyncIterator[None]:
-        """See ``Gate``."""
+        """Interrupt the body with a ServiceError if the caller loses its access."""
         errors: list[ServiceError] = []
         task = asyncio.current_task()
         assert task is not None

@@ -71,7 +71,7 @@ class Connection(asyncio.BufferedProtocol):
         self._has_ended = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Enable keepalive. With TLS, the connection is established only after the handshake."""
         self._transport = cast("asyncio.Transport", transport)
         self._peer = address_of(transport.get_extra_info("peername"))
         # The node never writes, so only keepalive detects that a host has vanished.
@@ -86,7 +86,7 @@ class Connection(asyncio.BufferedProtocol):
             self._on_made(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the buffer for the next read, which is smaller while the node is overloaded."""
         return self._buffer[: self._read_bytes]
 
     @property
@@ -94,7 +94,7 @@ class Connection(asyncio.BufferedProtocol):
         return _OVERLOADED_READ_BYTES if self._budget.behind else _READ_BYTES
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Pass the input to the framer, and pause reading if too much of it waits to be stored."""
         if self._has_ended:
             return
         if self._tls is None:
@@ -139,11 +139,11 @@ class Connection(asyncio.BufferedProtocol):
             self._handshakes.remove(self)
 
     def pause_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Drop the connection, because the node writes only TLS messages and never buffers them."""
         self.drop("TLS: the sender does not read the responses to its handshakes")
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Note the end of the input. ``serve`` still stores the messages that were read."""
         self._has_ended = True
         self._end_handshake()
         self._framer.end()
