@@ -22,10 +22,11 @@ from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import BYTES_OUT
 from millstream_server.runtime.rpc.audit import Names
-from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller, Callers, Context
+from millstream_server.runtime.rpc.callers import Caller, Callers, Context
 from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_and_trailers, code_of
 from millstream_server.runtime.rpc.gate import CheckedStream, Gate, Throttle
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
+from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.requests import parser_of
 from millstream_server.runtime.rpc.rows import Row, Service
@@ -271,7 +272,7 @@ class _Wrapper:
             if not self._reads_stream:
                 request = self._parsed(data, caller)
                 if self._has_forwarded_field and request.forwarded and not caller.forwarded:
-                    caller = _forwarded_without_client(caller)
+                    caller = forwarded_without_client(caller)
             if gate is not None and caller.forwarded and not self._nodes_only:
                 caller = await gate.admit(caller, row, context)
             access = caller.access
@@ -363,9 +364,3 @@ def _not_a_node(caller: Caller) -> ServiceError:
     return ServiceError(
         Reason.PERMISSION_DENIED, f"only nodes of this cluster may call this method, and {why}"
     )
-
-
-def _forwarded_without_client(caller: Caller) -> Caller:
-    """A node of version 0.2.0 marks a forwarded call only in the request, and does not identify its
-    client. Such a call must not get the principal of the node."""
-    return caller._replace(principal=ANONYMOUS, forwarded=True) if caller.from_node else caller
