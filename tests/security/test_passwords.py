@@ -9,7 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from millstream_server.security.authentication import scram
-from millstream_server.security.authentication.login_limiter import Attempt, Kind, LoginLimiter
+from millstream_server.security.authentication.login_limiter import (
+    CredentialKind,
+    LoginAttempt,
+    LoginLimiter,
+)
 from millstream_server.security.authentication.passwords import Passwords
 from millstream_server.security.authentication.scram_exchange import ScramExchange
 
@@ -30,11 +34,11 @@ def test_500_concurrent_logins_succeed_and_a_wrong_password_fails():
 def test_distinct_guesses_block_only_their_own_host_and_user():
     limiter = LoginLimiter(SimpleNamespace(monotonic_ms=lambda: 0))
     for guess in [*[0] * 200, *range(1, 10)]:
-        assert limiter.allows(Attempt(Kind.PASSWORD, "a", "alice"))
-        limiter.failed(Attempt(Kind.PASSWORD, "a", "alice", bytes([guess])))
-    assert not limiter.allows(Attempt(Kind.PASSWORD, "a", "alice"))
-    assert limiter.allows(Attempt(Kind.PASSWORD, "a", "bob"))
-    assert limiter.allows(Attempt(Kind.PASSWORD, "b", "alice"))
+        assert limiter.allows(LoginAttempt(CredentialKind.PASSWORD, "a", "alice"))
+        limiter.failed(LoginAttempt(CredentialKind.PASSWORD, "a", "alice", bytes([guess])))
+    assert not limiter.allows(LoginAttempt(CredentialKind.PASSWORD, "a", "alice"))
+    assert limiter.allows(LoginAttempt(CredentialKind.PASSWORD, "a", "bob"))
+    assert limiter.allows(LoginAttempt(CredentialKind.PASSWORD, "b", "alice"))
 
 
 @pytest.mark.parametrize("size", [1, 31, 32, 33, 64])

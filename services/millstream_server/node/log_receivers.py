@@ -14,7 +14,7 @@ from millstream_server.logs.ingestion.text.receiver import TextReceiver
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import WebContext
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.routes import Route
 
 
@@ -37,7 +37,7 @@ class LogReceivers:
 
     def __init__(self, registry: CollectorRegistry) -> None:
         # The protocols share one thread, because a small body may expand to the largest size.
-        self._decoder = Converter(class_bounds_bytes=())
+        self._decoder = ThreadedConverter(class_bounds_bytes=())
         self._receivers: Sequence[ProtocolReceiver] = (
             TextReceiver(registry, self._decoder),
             LokiReceiver(registry, self._decoder),

@@ -183,13 +183,13 @@ class Ports:
         """Receive messages on the syslog ports, if there are any."""
         if self.syslog is None:
             return
-        from millstream_server.logs.ingestion.syslog.intake import Intake
-        from millstream_server.logs.ingestion.syslog.reports import Reports
+        from millstream_server.logs.ingestion.syslog.intake import SyslogIntake
+        from millstream_server.logs.ingestion.syslog.reports import SyslogReports
 
-        config, reports = self._config, Reports(self._metrics)
+        config, reports = self._config, SyslogReports(self._metrics)
         zone = zone_named(config.syslog_timezone) if config.syslog_timezone else None
         self.syslog.start(
-            Intake(store, guard, reports, config.syslog_topic, config.syslog_user, zone)
+            SyslogIntake(store, guard, reports, config.syslog_topic, config.syslog_user, zone)
         )
 
     def disconnect_kafka_clients(self, reason: str) -> None:

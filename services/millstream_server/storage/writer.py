@@ -36,7 +36,7 @@ from millstream_server.storage.model.errors import (
 WorkDone = Callable[[object, StorageError | None], None]
 
 
-class _Work(Struct):
+class _WriterWork(Struct):
     log: Log
     action: Callable[[], object]
     done: WorkDone
@@ -44,7 +44,7 @@ class _Work(Struct):
     error: StorageError | None = None
 
 
-class _Begin(Struct):
+class _BeginEpoch(Struct):
     """A request to begin a leader epoch at the log end offset, which must equal ``at_offset`` if
     that is set."""
 
@@ -79,7 +79,7 @@ class _LogRound(Struct):
 # The maximum number of logs that one background job flushes. Appends wait for that job, so it must
 # be short.
 _FLUSHED_TOGETHER = 200
-_Step = dict[Log, _LogRound] | _Work | _Begin
+_Step = dict[Log, _LogRound] | _WriterWork | _BeginEpoch
 
 
 class DirectoryWriter:
@@ -193,9 +193,9 @@ class DirectoryWriter:
         """Run a job that changes the log's files, such as ``retain``, ``delete_before``, ``flush``
         or ``truncate_to``, after all work submitted for that log. ``done`` is never called from
         within this method."""
-        self._add_job(_Work(log, job, done))  # type: ignore[arg-type]
+        self._add_job(_WriterWork(log, job, done))  # type: ignore[arg-type]
 
-    def _add_job(self, job: _Work | _Begin) -> None:
+    def _add_job(self, job: _WriterWork | _BeginEpoch) -> None:
         if job.log in self._submitted:
             self._leave_to_thread(job.log)
         self._close_round()
@@ -234,7 +234,7 @@ class DirectoryWriter:
             assert start_offset is None or isinstance(start_offset, int)
             done(start_offset, error)
 
-        self._add_job(_Begin(log, epoch, at_offset, begun))
+        self._add_job(_BeginEpoch(log, epoch, at_offset, begun))
 
     def maintain(self, now_ms: int) -> None:
         """Sync page-cache logs in the background and advance recovery points. Call this about once
@@ -327,15 +327,15 @@ class DirectoryWriter:
         # would leave a gap in the offsets. The event loop rolls them back afterwards (invariant
         # 20).
         failed: dict[Log, StorageError] = {}
-        beginning: dict[Log, _Begin] = {}
+        beginning: dict[Log, _BeginEpoch] = {}
         for step in steps:
             logs = step.keys() if isinstance(step, dict) else (step.log,)
             if beginning and any(log in beginning for log in logs):
                 self._begin_epochs(beginning)
                 beginning = {}
-            if isinstance(step, _Begin):
+            if isinstance(step, _BeginEpoch):
                 beginning[step.log] = step
-            elif isinstance(step, _Work):
+            elif isinstance(step, _WriterWork):
                 self._directory.health.begin_operation()
                 try:
                     step.log.check()
@@ -358,7 +358,7 @@ class DirectoryWriter:
             # offline.
             pass
 
-    def _begin_epochs(self, beginning: dict[Log, _Begin]) -> None:
+    def _begin_epochs(self, beginning: dict[Log, _BeginEpoch]) -> None:
         histories: dict[Log, EpochHistory] = {}
         for log, step in beginning.items():
             try:

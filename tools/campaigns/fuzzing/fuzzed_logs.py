@@ -10,7 +10,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.logs.entries.reader import EntryReader
 from millstream_server.logs.ingestion.loki.decoding import decode
-from millstream_server.logs.ingestion.syslog.framing import Framer, NotSyslogError
+from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer
 from millstream_server.logs.ingestion.syslog.messages import (
     AHEAD_MS_MAX,
     BEHIND_MS_MAX,
@@ -59,7 +59,7 @@ def _pieces(data: bytes) -> list[bytes]:
 
 def check_syslog(data: bytes) -> None:
     """A connection holds one message at most, and every message gets a plausible time."""
-    framer, messages = Framer(_BYTES_MAX), []
+    framer, messages = SyslogFramer(_BYTES_MAX), []
     with suppress(NotSyslogError):
         for piece in _pieces(data):
             framer.feed(piece)

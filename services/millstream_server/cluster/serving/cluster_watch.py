@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, TopicState
-from millstream_server.cluster.serving.history import History
+from millstream_server.cluster.serving.history import ClusterHistory
 from millstream_server.cluster.serving.public_messages import (
     MESSAGE_BYTES,
     metadata_node_message,
@@ -44,7 +44,9 @@ class ClusterWatch:
         self._changed_topics: set[bytes] = set()
         self._removed_topics: set[bytes] = set()
 
-    def first(self, image: Image, seen: History | None = None) -> public.WatchClusterResponse:
+    def first(
+        self, image: Image, seen: ClusterHistory | None = None
+    ) -> public.WatchClusterResponse:
         """The current state of everything watched; discards pending changes. ``seen`` is the
         history that the client knows from an earlier watch."""
         for pending in (
@@ -59,7 +61,7 @@ class ClusterWatch:
             version=image.version,
             complete=True,
             cluster_id=image.cluster_id,
-            history=History.of(image).encode(),
+            history=ClusterHistory.of(image).encode(),
             diverged=seen is not None and seen.diverges_from(image),
             nodes=node_messages(image, self._voters.items(), self._listener),
             topics=[
@@ -90,7 +92,9 @@ class ClusterWatch:
     def take(self, image: Image) -> public.WatchClusterResponse:
         """The current state of everything that changed since the last message."""
         response = public.WatchClusterResponse(
-            version=image.version, cluster_id=image.cluster_id, history=History.of(image).encode()
+            version=image.version,
+            cluster_id=image.cluster_id,
+            history=ClusterHistory.of(image).encode(),
         )
         for node_id in sorted(self._changed_nodes | self._removed_nodes):
             node = image.nodes.get(node_id)

@@ -26,7 +26,7 @@ _REGISTRATION = struct.Struct(f"<IQ{_INCARNATION_BYTES}s")
 _REGISTRATIONS_MAX = 8
 
 
-class History(Struct, frozen=True):
+class ClusterHistory(Struct, frozen=True):
     """The point in the cluster's history that a client has seen."""
 
     version: int
@@ -34,7 +34,7 @@ class History(Struct, frozen=True):
     registrations: tuple[tuple[int, int, bytes], ...]
 
     @classmethod
-    def of(cls, image: Image) -> "History":
+    def of(cls, image: Image) -> "ClusterHistory":
         """The history that leads to an image."""
         nodes = heapq.nlargest(_REGISTRATIONS_MAX, image.nodes.values(), key=lambda n: n.epoch)
         return cls(
@@ -43,7 +43,7 @@ class History(Struct, frozen=True):
         )
 
     @classmethod
-    def decode(cls, token: bytes) -> "History":
+    def decode(cls, token: bytes) -> "ClusterHistory":
         """Read a token. Raises ValueError if ``encode`` cannot have written it."""
         count, rest = divmod(len(token) - _VERSION.size, _REGISTRATION.size)
         if rest or not 0 <= count <= _REGISTRATIONS_MAX:

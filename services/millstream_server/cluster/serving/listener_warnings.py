@@ -16,7 +16,7 @@ _log = structlog.get_logger()
 _SETTLING_S = 5.0
 
 
-class Gap(NamedTuple):
+class ListenerGap(NamedTuple):
     """A reason why the clients of a listener cannot reach a node, or any node."""
 
     listener: str
@@ -25,11 +25,11 @@ class Gap(NamedTuple):
     node_epoch: int = 0
 
 
-def find_gaps(image: Image, own: Sequence[NamedListener]) -> Iterator[Gap]:
+def find_gaps(image: Image, own: Sequence[NamedListener]) -> Iterator[ListenerGap]:
     """Compare the listeners of this node with those of all running brokers and coordinators."""
     for listener in own:
         if problem := version_problem(image, listener.name):
-            yield Gap(listener.name, problem)
+            yield ListenerGap(listener.name, problem)
             continue
         for node in image.nodes.values():
             found = node.listener(listener.name)
@@ -43,7 +43,7 @@ def find_gaps(image: Image, own: Sequence[NamedListener]) -> Iterator[Gap]:
                     f"node {node.node_id} lacks the listener: add {listener.name} to its "
                     f"{' and '.join(keys)}, and restart it"
                 )
-                yield Gap(listener.name, problem, node.epoch)
+                yield ListenerGap(listener.name, problem, node.epoch)
 
 
 class ListenerWarnings:
@@ -55,7 +55,7 @@ class ListenerWarnings:
         self._plane = plane
         self._own = own
         self._settling_s = settling_s
-        self._reported: set[Gap] = set()
+        self._reported: set[ListenerGap] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._unsubscribe = plane.subscribe(self._note)
 
@@ -70,7 +70,7 @@ class ListenerWarnings:
         if self._timer is None and (delta.changed_node_ids or delta.reset or is_raised):
             self._check(set())
 
-    def _check(self, earlier: set[Gap]) -> None:
+    def _check(self, earlier: set[ListenerGap]) -> None:
         """Report the gaps that the previous check found too, and look again at the new ones."""
         gaps = set(find_gaps(self._plane.image, self._own))
         for gap in sorted((gaps & earlier) - self._reported):

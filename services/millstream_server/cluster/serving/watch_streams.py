@@ -9,7 +9,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.cluster_watch import ClusterWatch, in_parts
-from millstream_server.cluster.serving.history import History
+from millstream_server.cluster.serving.history import ClusterHistory
 from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.runtime.rpc.access import Access
 
@@ -44,7 +44,7 @@ class WatchStreams:
                 Reason.THROTTLED, "too many clients are watching the cluster through this node"
             )
         try:
-            seen = History.decode(request.history) if request.history else None
+            seen = ClusterHistory.decode(request.history) if request.history else None
         except ValueError as error:
             raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
         watch = ClusterWatch(

@@ -13,7 +13,7 @@ from millstream_server.cluster.session.controller_client import ControllerClient
 from millstream_server.runtime.rpc.callers import Caller
 
 
-class _Session:
+class _RequestSession:
     def __init__(self) -> None:
         self.session_id = 0
         self.sequence = 0
@@ -24,7 +24,7 @@ class RequestSessions:
 
     def __init__(self, client: ControllerClient, sessions_max: int) -> None:
         self._client = client
-        self._idle = [_Session() for _ in range(sessions_max)]
+        self._idle = [_RequestSession() for _ in range(sessions_max)]
         self._free = asyncio.Semaphore(sessions_max)
 
     async def execute(
@@ -44,7 +44,11 @@ class RequestSessions:
                 self._idle.append(session)
 
     async def _execute_in(
-        self, session: _Session, request: pb.ExecuteRequest, timeout_ms: int, caller: Caller | None
+        self,
+        session: _RequestSession,
+        request: pb.ExecuteRequest,
+        timeout_ms: int,
+        caller: Caller | None,
     ) -> pb.ExecuteResponse:
         for _ in range(2):
             if not session.session_id:
@@ -71,7 +75,7 @@ class RequestSessions:
             Reason.UNKNOWN_SESSION, "request sessions expire as soon as they are opened"
         )
 
-    async def _open(self, session: _Session, timeout_ms: int) -> None:
+    async def _open(self, session: _RequestSession, timeout_ms: int) -> None:
         request = pb.ExecuteRequest()
         request.open_request_session.SetInParent()
         response = await self._client.execute(request, timeout_ms)

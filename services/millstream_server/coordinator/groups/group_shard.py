@@ -16,12 +16,16 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import Cl
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests
 from millstream_server.coordinator.groups.handlers.kafka_descriptions import KafkaDescriptions
 from millstream_server.coordinator.groups.handlers.kafka_requests import KafkaRequests
-from millstream_server.coordinator.groups.handlers.membership import Membership
+from millstream_server.coordinator.groups.handlers.membership import MembershipHandlers
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
 from millstream_server.coordinator.groups.handlers.transaction_offsets import TransactionOffsets
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    GroupResultBuilder,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -64,7 +68,7 @@ class GroupShard:
         self.state = ShardState()
         self.sessions = Sessions()
         self._rebalancer = Rebalancer(self.sessions, observer, config)
-        self.membership = Membership(
+        self.membership = MembershipHandlers(
             self.state, self.sessions, self._rebalancer, config, new_member_id
         )
         self.polling = PollingMembership(
@@ -104,7 +108,7 @@ class GroupShard:
         one owner per partition), and changes that happened while the shard had no owner are
         handled."""
         former, self._rebalancer.topics = self.topics, self._current_topics()
-        changes = Changes(self.state)
+        changes = GroupResultBuilder(self.state)
         for group in list(self.state.groups.values()):
             for member_id in (group.currents.keys() | group.targets.keys()) - group.members.keys():
                 # Such assignments remain only if the log ends between records that belong together.
@@ -134,7 +138,7 @@ class GroupShard:
         """Handle topics that were created or deleted, or that got more partitions."""
         created = frozenset(topics.by_id.keys() - self.topics.by_id.keys())
         former, self._rebalancer.topics = self.topics, topics
-        changes = Changes(self.state)
+        changes = GroupResultBuilder(self.state)
         for group in self.state.groups.values():
             if group.group_epoch > group.target_epoch:
                 # The pending target assignment will take these changes into account.
@@ -156,7 +160,7 @@ class GroupShard:
             elif kind == CLASSIC_PHASE:
                 yield self._classic_rebalancer.on_phase_timer(group_id, due_ms, now)
             elif kind in (REBALANCE, GRACE):
-                changes = Changes(self.state)
+                changes = GroupResultBuilder(self.state)
                 group = self.state.group(group_id)
                 if group is not None and kind == REBALANCE:
                     self._rebalancer.make_target(group, changes, now)
@@ -175,7 +179,11 @@ class GroupShard:
         self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self.config.expiry_interval_ms)
 
     def _rebalance_where_topics_changed(
-        self, created: frozenset[bytes], former: TopicIndex, changes: Changes, now: Moment
+        self,
+        created: frozenset[bytes],
+        former: TopicIndex,
+        changes: GroupResultBuilder,
+        now: Moment,
     ) -> None:
         """Rebalance the groups whose topics changed. ``created``: ids of new topics."""
         for group in self.state.groups.values():

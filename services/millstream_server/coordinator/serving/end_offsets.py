@@ -30,7 +30,7 @@ _QUERIES_PER_CALL = 1_000
 _PARTITIONS_MAX = 200_000
 
 
-class _Known(Struct):
+class _KnownBounds(Struct):
     """The known bounds of one log."""
 
     bounds: LogBounds
@@ -60,7 +60,7 @@ class EndOffsets:
         self._clock = clock
         self._next_records = NextRecords(image, channels, config.end_offset_timeout_ms)
         self._ages = RecordAges(image, channels, clock, config.end_offset_timeout_ms)
-        self._known: dict[Partition, _Known] = {}
+        self._known: dict[Partition, _KnownBounds] = {}
         self._wanted: dict[int, dict[Partition, list[asyncio.Future[None]]]] = {}
         self._asking: dict[int, asyncio.Task[None]] = {}
 
@@ -311,7 +311,7 @@ class EndOffsets:
         end offset may be too low."""
         known, now_ms = self._known.get(partition), self._clock.monotonic_ms()
         if known is None:
-            known = self._known[partition] = _Known(bounds, bounds.end_offset, now_ms)
+            known = self._known[partition] = _KnownBounds(bounds, bounds.end_offset, now_ms)
         if bounds.leader_epoch < known.bounds.leader_epoch:
             return False
         has_gap = now_ms - known.sampled_ms > 2 * self._config.lag_interval_ms

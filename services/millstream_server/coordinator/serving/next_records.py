@@ -31,7 +31,7 @@ _PARTITION_BYTES = 4096
 _CREDIT_BYTES = 8 * 1024 * 1024
 
 
-class _Search(Struct):
+class _NextRecordSearch(Struct):
     """The search for the first record at or after a position."""
 
     leader_epoch: int
@@ -51,7 +51,7 @@ class NextRecords:
         self._image = image
         self._channels = channels
         self._timeout_ms = timeout_ms
-        self._searches: dict[Position, _Search] = {}
+        self._searches: dict[Position, _NextRecordSearch] = {}
         self._round = 0
 
     def offset_after(self, partition: Partition, offset: int) -> int:
@@ -69,7 +69,7 @@ class NextRecords:
             search = former.get(position)
             # An unclean election may have replaced the markers with records.
             if search is None or search.leader_epoch != bounds.leader_epoch:
-                search = _Search(bounds.leader_epoch, position[1])
+                search = _NextRecordSearch(bounds.leader_epoch, position[1])
             elif not search.found and bounds.start_offset <= search.reached < bounds.end_offset:
                 due.append((position[0], search))
             self._searches[position] = search
@@ -77,7 +77,7 @@ class NextRecords:
         for first in range(0, len(due), _SEARCHES_AT_ONCE):
             await asyncio.gather(*(self._read(*entry) for entry in due[first:][:_SEARCHES_AT_ONCE]))
 
-    async def _read(self, partition: Partition, search: _Search) -> None:
+    async def _read(self, partition: Partition, search: _NextRecordSearch) -> None:
         search.round = self._round
         with suppress(LogUnavailable, grpc.RpcError):
             _, channel = self._channels.leader(self._image(), *partition)
@@ -109,7 +109,7 @@ def _request(partition: Partition, offset: int) -> pb.FetchRequest:
     )
 
 
-def _is_finished(search: _Search, entry: Any) -> bool:
+def _is_finished(search: _NextRecordSearch, entry: Any) -> bool:
     """Advance a search over the fetched batches. The broker has replaced aborted records with
     control batches. Returns True if there is nothing more to read now."""
     for batch in entry.batches:

@@ -25,7 +25,7 @@ GroupPartition = tuple[str, Partition]
 _LOOKUPS_PER_CALL = 20
 
 
-class _Lookup(Struct):
+class _AgeLookup(Struct):
     """The last lookup of a group's oldest unread record. Times are monotonic milliseconds."""
 
     asked_ms: int = -1
@@ -43,7 +43,7 @@ class RecordAges:
         self._channels = channels
         self._clock = clock
         self._timeout_ms = timeout_ms
-        self._lookups: dict[GroupPartition, _Lookup] = {}
+        self._lookups: dict[GroupPartition, _AgeLookup] = {}
 
     def age_ms(self, key: GroupPartition) -> int:
         """Return the age of the record that the last lookup found, or 0."""
@@ -60,11 +60,11 @@ class RecordAges:
         the call is cancelled, the next call therefore continues with the rest."""
         due = []
         for key, offset in offsets.items():
-            lookup = self._lookups.setdefault(key, _Lookup())
+            lookup = self._lookups.setdefault(key, _AgeLookup())
             if lookup.found is None or lookup.found[0] != offset:
                 due.append((lookup, key[1], offset))
         due.sort(key=lambda entry: entry[0].asked_ms)
-        by_leader: dict[grpc.aio.Channel, list[tuple[_Lookup, pb.RecordPosition]]] = {}
+        by_leader: dict[grpc.aio.Channel, list[tuple[_AgeLookup, pb.RecordPosition]]] = {}
         for lookup, (topic_id, number), offset in due:
             with suppress(LogUnavailable):
                 _, channel = self._channels.leader(self._image(), topic_id, number)
@@ -73,7 +73,7 @@ class RecordAges:
         await asyncio.gather(*(self._ask(*entry) for entry in by_leader.items()))
 
     async def _ask(
-        self, channel: grpc.aio.Channel, wanted: Sequence[tuple[_Lookup, pb.RecordPosition]]
+        self, channel: grpc.aio.Channel, wanted: Sequence[tuple[_AgeLookup, pb.RecordPosition]]
     ) -> None:
         stub = pb_grpc.UsageServiceStub(channel)
         with suppress(grpc.RpcError):  # The leader is unreachable, or older than 0.4.0.

@@ -9,7 +9,10 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.transaction_offsets import JoinedCommit, Outcome
+from millstream_server.coordinator.groups.handlers.transaction_offsets import (
+    JoinedCommit,
+    TransactionDecision,
+)
 from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.shards.state_machine import Moment
@@ -46,7 +49,7 @@ class TransactionCommits:
     ) -> pb.EndPendingOffsetsResponse:
         """Commit or discard the pending offsets of a transaction."""
         group_id, outcome = request.group_id, request.outcome
-        decided = Outcome(outcome.producer_id, outcome.number, outcome.committed)
+        decided = TransactionDecision(outcome.producer_id, outcome.number, outcome.committed)
         # From now on, no join may go to a former owner of the transactional id.
         await self._shards.await_image(request.image_version)
         await self._shards.of_group(group_id).call(

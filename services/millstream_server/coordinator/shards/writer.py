@@ -64,7 +64,7 @@ class WriteRejected(Exception):
         self.reason = reason
 
 
-class _Write(Struct):
+class _ShardWrite(Struct):
     number: int
     batch: bytes
     stored: Callable[[], None]
@@ -72,7 +72,7 @@ class _Write(Struct):
     answered: bool = False
 
 
-class _Progress(Struct):
+class _LinkProgress(Struct):
     """The state of one link."""
 
     # Number of writes, from the start of the queue, that were sent on this link.
@@ -90,10 +90,10 @@ class ShardWriter:
         self._log = log
         self._config = config
         self._shard = shard
-        self._writes: deque[_Write] = deque()
+        self._writes: deque[_ShardWrite] = deque()
         self._number = 0
         self._rejected: WriteRejected | None = None
-        self._progress: _Progress | None = None
+        self._progress: _LinkProgress | None = None
         self._work = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
@@ -111,7 +111,7 @@ class ShardWriter:
     def append(self, batch: bytes, stored: Callable[[], None]) -> None:
         """Queue a batch. ``stored`` is called when this batch and all before it are stored."""
         self._number += 1
-        self._writes.append(_Write(self._number, batch, stored))
+        self._writes.append(_ShardWrite(self._number, batch, stored))
         self._idle.clear()
         self._work.set()
         if self._progress is not None:
@@ -146,7 +146,7 @@ class ShardWriter:
 
     async def _drive(self, link: WriteLink) -> None:
         """Send and receive on one link until it breaks. Raises LogUnavailable or WriteRejected."""
-        progress = self._progress = _Progress()
+        progress = self._progress = _LinkProgress()
         sending = asyncio.ensure_future(self._send_all(link, progress))
         receiving = asyncio.ensure_future(self._receive_all(link, progress))
         try:
@@ -161,7 +161,7 @@ class ShardWriter:
                 task.cancel()
             await asyncio.gather(sending, receiving, return_exceptions=True)
 
-    async def _send_all(self, link: WriteLink, progress: _Progress) -> None:
+    async def _send_all(self, link: WriteLink, progress: _LinkProgress) -> None:
         limit = self._config.writes_in_flight_max
         while True:
             progress.wake.clear()
@@ -174,7 +174,7 @@ class ShardWriter:
                     await link.send(write.number, write.batch)
             await progress.wake.wait()
 
-    async def _receive_all(self, link: WriteLink, progress: _Progress) -> None:
+    async def _receive_all(self, link: WriteLink, progress: _LinkProgress) -> None:
         while True:
             for answer in await link.receive():
                 self._take(answer, progress)
@@ -182,7 +182,12 @@ class ShardWriter:
             progress.wake.set()
 
     def _watch(
-        self, link: WriteLink, progress: _Progress, *, answered: bool = False, last: bool = False
+        self,
+        link: WriteLink,
+        progress: _LinkProgress,
+        *,
+        answered: bool = False,
+        last: bool = False,
     ) -> None:
         """Manage the timer that closes the link if the leader does not respond while batches are in
         flight."""
@@ -193,7 +198,7 @@ class ShardWriter:
             timeout_s = self._config.write_timeout_ms / 1000
             progress.watchdog = asyncio.get_running_loop().call_later(timeout_s, link.abort)
 
-    def _take(self, answer: WriteAnswer, progress: _Progress) -> None:
+    def _take(self, answer: WriteAnswer, progress: _LinkProgress) -> None:
         """Handle a response. Raises LogUnavailable if batches must be sent again, and WriteRejected
         when the last batch gets its response after a rejection."""
         index = answer.number - self._writes[0].number if self._writes else -1

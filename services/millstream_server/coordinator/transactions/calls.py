@@ -18,11 +18,11 @@ from millstream_server.coordinator.shards.owned_shards import Shards
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.descriptions import describe, select
-from millstream_server.coordinator.transactions.records import Partition, Producer
+from millstream_server.coordinator.transactions.records import Partition, ProducerIdAndEpoch
 from millstream_server.coordinator.transactions.runtime import TransactionRuntime
 from millstream_server.coordinator.transactions.shard import (
     ProducerIdNeededError,
-    Result,
+    TransactionResult,
     TransactionShard,
 )
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
@@ -31,7 +31,7 @@ from millstream_server.runtime.rpc.rows import Row, Service
 
 T = TypeVar("T")
 # A handler whose first argument is an unused producer id, or 0. It replies None to wait.
-_Request = Callable[[int, TransactionShard, Moment], Result[T | None]]
+_Request = Callable[[int, TransactionShard, Moment], TransactionResult[T | None]]
 _ALLOCATION_TIMEOUT_MS = 5_000
 
 
@@ -59,8 +59,8 @@ class TransactionCalls:
         self, request: public_pb.InitTransactionsRequest
     ) -> public_pb.InitTransactionsResponse:
         name = request.transactional_id
-        current = Producer.of(request.current) if request.HasField("current") else None
-        producer: Producer = await self._run(
+        current = ProducerIdAndEpoch.of(request.current) if request.HasField("current") else None
+        producer: ProducerIdAndEpoch = await self._run(
             name,
             lambda unused_id, core, now: core.init_producer(
                 name, request.timeout_ms, current, unused_id, now
@@ -71,7 +71,7 @@ class TransactionCalls:
         )
 
     async def _join(self, request: pb.JoinTransactionRequest) -> pb.JoinTransactionResponse:
-        name, producer = request.transactional_id, Producer.of(request.producer)
+        name, producer = request.transactional_id, ProducerIdAndEpoch.of(request.producer)
         partitions = [(partition.topic_id, partition.partition) for partition in request.partitions]
         group_ids = [request.group_id] if request.group_id else []
         if not request.verify_only:
@@ -88,8 +88,8 @@ class TransactionCalls:
 
     async def _end(self, wrapper: pb.EndRequest) -> public_pb.EndTransactionResponse:
         request = wrapper.request
-        name, producer = request.transactional_id, Producer.of(request.producer)
-        following: Producer = await self._run(
+        name, producer = request.transactional_id, ProducerIdAndEpoch.of(request.producer)
+        following: ProducerIdAndEpoch = await self._run(
             name,
             lambda unused_id, core, now: core.end(
                 name, producer, unused_id, now, commit=request.commit, keep_epoch=wrapper.keep_epoch

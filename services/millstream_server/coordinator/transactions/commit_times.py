@@ -3,7 +3,11 @@
 A backup can leave out an unavailable partition only if no recent transaction includes it.
 """
 
-from millstream_server.coordinator.transactions.records import Partition, Phase, Transaction
+from millstream_server.coordinator.transactions.records import (
+    Partition,
+    Transaction,
+    TransactionPhase,
+)
 
 # Deleted topics would otherwise accumulate.
 _PARTITIONS_MAX = 10_000
@@ -22,10 +26,10 @@ class CommitTimes:
     def note(self, before: Transaction | None, after: Transaction) -> None:
         """Note the next stored state of a transactional id."""
         time_ms = after.updated_ms
-        decided_count = before.number - (before.phase is Phase.ONGOING) if before else 0
+        decided_count = before.number - (before.phase is TransactionPhase.ONGOING) if before else 0
         if after.number - after.is_active > decided_count:  # Compaction has removed a decision.
             self.unknown_ms = max(self.unknown_ms, time_ms)
-        if after.phase is not Phase.PREPARE_COMMIT:
+        if after.phase is not TransactionPhase.PREPARE_COMMIT:
             return
         if after.group_ids:
             self.offsets_ms = max(self.offsets_ms, time_ms)

@@ -16,7 +16,7 @@ from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.metrics import TransactionMetrics
 from millstream_server.coordinator.transactions.outcomes import OutcomeSender
 from millstream_server.coordinator.transactions.runtime import TRANSACTIONS, TransactionRuntime
-from millstream_server.coordinator.transactions.shard import Outcome, TransactionShard
+from millstream_server.coordinator.transactions.shard import EndReason, TransactionShard
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels
 from millstream_server.runtime.system.interfaces import Clock
@@ -46,7 +46,7 @@ class TransactionCoordinator:
             shard_config,
         )
         sender = OutcomeSender(config, lambda: cluster.image, self._channels, random)
-        outcomes: Counter[Outcome] = Counter()
+        outcomes: Counter[EndReason] = Counter()
 
         def start(lease: ShardLease) -> TransactionRuntime:
             return TransactionRuntime(

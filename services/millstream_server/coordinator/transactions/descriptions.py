@@ -4,17 +4,17 @@ from millstream.v1 import transaction_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.coordinator.transactions.records import Transaction
-from millstream_server.coordinator.transactions.shard import Result, TransactionShard
+from millstream_server.coordinator.transactions.shard import TransactionResult, TransactionShard
 
 
 def select(
     request: pb.ListTransactionsRequest, shard: TransactionShard, now: Moment
-) -> Result[list[tuple[str, Transaction]]]:
+) -> TransactionResult[list[tuple[str, Transaction]]]:
     """Reply with the ids of a shard that match the request's filters."""
     states, producer_ids = set(request.states), set(request.producer_ids)
     has_duration = request.HasField("min_duration_ms")
     candidates = shard.active if has_duration else shard.transactions
-    return Result(
+    return TransactionResult(
         [
             (name, transaction)
             for name, transaction in candidates.items()

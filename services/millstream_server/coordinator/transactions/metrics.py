@@ -8,7 +8,7 @@ from prometheus_client.registry import Collector
 
 from millstream_server.coordinator.shards.owned_shards import Shards
 from millstream_server.coordinator.transactions.runtime import TransactionRuntime
-from millstream_server.coordinator.transactions.shard import Outcome
+from millstream_server.coordinator.transactions.shard import EndReason
 from millstream_server.runtime.system.interfaces import Clock
 
 
@@ -16,7 +16,10 @@ class TransactionMetrics(Collector):
     """Reports the transactions in the shards that this node serves."""
 
     def __init__(
-        self, shards: Shards[TransactionRuntime], outcomes: Counter[Outcome], clock: Clock
+        self,
+        shards: Shards[TransactionRuntime],
+        outcomes: Counter[EndReason],
+        clock: Clock,
     ) -> None:
         self._shards = shards
         self._outcomes = outcomes
@@ -61,6 +64,6 @@ class TransactionMetrics(Collector):
         total = CounterMetricFamily(
             "millstream_transactions", "Transactions that have ended.", labels=["outcome"]
         )
-        for outcome in Outcome:
+        for outcome in EndReason:
             total.add_metric([outcome.value], self._outcomes[outcome])
         yield total

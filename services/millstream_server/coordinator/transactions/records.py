@@ -22,7 +22,7 @@ Partition = tuple[bytes, int]
 _FIXED_BYTES, _PARTITION_BYTES, _GROUP_BYTES = 160, 28, 4
 
 
-class Phase(IntEnum):
+class TransactionPhase(IntEnum):
     """The values of ``millstream.v1.TransactionState``."""
 
     EMPTY = public_pb.TRANSACTION_STATE_EMPTY
@@ -38,16 +38,16 @@ class Phase(IntEnum):
         return public_pb.TransactionState.ValueType(self.value)
 
 
-class Producer(NamedTuple):
+class ProducerIdAndEpoch(NamedTuple):
     """A producer id with an epoch."""
 
     producer_id: int
     epoch: int
 
     @staticmethod
-    def of(message: public_pb.ProducerEpoch) -> "Producer":
+    def of(message: public_pb.ProducerEpoch) -> "ProducerIdAndEpoch":
         """Convert from a message."""
-        return Producer(message.producer_id, message.epoch)
+        return ProducerIdAndEpoch(message.producer_id, message.epoch)
 
     def message(self) -> public_pb.ProducerEpoch:
         """Convert to a message."""
@@ -58,32 +58,32 @@ class Transaction(Struct, frozen=True):
     """A transactional id's producer and newest transaction. ``TransactionValue`` describes the
     fields."""
 
-    producer: Producer
+    producer: ProducerIdAndEpoch
     timeout_ms: int
-    phase: Phase = Phase.EMPTY
+    phase: TransactionPhase = TransactionPhase.EMPTY
     number: int = 0
     partitions: frozenset[Partition] = frozenset()
     group_ids: frozenset[str] = frozenset()
     started_ms: int = 0
     updated_ms: int = 0
-    marker: Producer | None = None
-    previous: Producer | None = None
-    previous_outcome: Phase = Phase.EMPTY
+    marker: ProducerIdAndEpoch | None = None
+    previous: ProducerIdAndEpoch | None = None
+    previous_outcome: TransactionPhase = TransactionPhase.EMPTY
 
     @property
     def is_ending(self) -> bool:
         """True from the decision until all markers are written."""
-        return self.phase in (Phase.PREPARE_COMMIT, Phase.PREPARE_ABORT)
+        return self.phase in (TransactionPhase.PREPARE_COMMIT, TransactionPhase.PREPARE_ABORT)
 
     @property
     def is_active(self) -> bool:
         """True while the transaction is open or ending."""
-        return self.phase is Phase.ONGOING or self.is_ending
+        return self.phase is TransactionPhase.ONGOING or self.is_ending
 
     @property
     def is_committed(self) -> bool:
         """True if the decision is to commit."""
-        return self.phase in (Phase.PREPARE_COMMIT, Phase.COMPLETE_COMMIT)
+        return self.phase in (TransactionPhase.PREPARE_COMMIT, TransactionPhase.COMPLETE_COMMIT)
 
     def bytes_max(self, transactional_id: str) -> int:
         """Return an upper bound for the size of the record, in this phase and in later phases."""
@@ -93,14 +93,14 @@ class Transaction(Struct, frozen=True):
         return _FIXED_BYTES + _PARTITION_BYTES * len(self.partitions) + texts
 
 
-class Record(Struct, frozen=True):
+class TransactionRecord(Struct, frozen=True):
     """The new state of a transactional id; None deletes the id."""
 
     transactional_id: str
     value: Transaction | None
 
 
-def _encode(record: Record) -> EncodedRecord:
+def _encode(record: TransactionRecord) -> EncodedRecord:
     key = pb.TransactionKey(transactional_id=record.transactional_id).SerializeToString()
     if (transaction := record.value) is None:
         return key, None
@@ -125,7 +125,7 @@ def _encode(record: Record) -> EncodedRecord:
     return key, value.SerializeToString()
 
 
-def _decode(key: bytes | None, value: bytes | None) -> Record:
+def _decode(key: bytes | None, value: bytes | None) -> TransactionRecord:
     try:
         subject = pb.TransactionKey.FromString(key or b"")
         transaction = None if value is None else _decode_value(value)
@@ -133,15 +133,15 @@ def _decode(key: bytes | None, value: bytes | None) -> Record:
         raise UnknownRecordError(str(error)) from None
     if not subject.HasField("transactional_id"):
         raise UnknownRecordError("the key has no transactional id")
-    return Record(subject.transactional_id, transaction)
+    return TransactionRecord(subject.transactional_id, transaction)
 
 
 def _decode_value(data: bytes) -> Transaction:
     value = pb.TransactionValue.FromString(data)
     return Transaction(
-        producer=Producer.of(value.producer),
+        producer=ProducerIdAndEpoch.of(value.producer),
         timeout_ms=value.timeout_ms,
-        phase=Phase(value.state),
+        phase=TransactionPhase(value.state),
         number=value.number,
         partitions=frozenset(
             (topic.topic_id, number) for topic in value.topics for number in topic.partitions
@@ -149,9 +149,9 @@ def _decode_value(data: bytes) -> Transaction:
         group_ids=frozenset(value.group_ids),
         started_ms=value.start_timestamp_ms,
         updated_ms=value.update_timestamp_ms,
-        marker=Producer.of(value.marker) if value.HasField("marker") else None,
-        previous=Producer.of(value.previous) if value.HasField("previous") else None,
-        previous_outcome=Phase(value.previous_outcome),
+        marker=ProducerIdAndEpoch.of(value.marker) if value.HasField("marker") else None,
+        previous=ProducerIdAndEpoch.of(value.previous) if value.HasField("previous") else None,
+        previous_outcome=TransactionPhase(value.previous_outcome),
     )
 
 

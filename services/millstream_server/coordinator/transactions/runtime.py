@@ -16,7 +16,11 @@ from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntim
 from millstream_server.coordinator.shards.state_machine import ShardResult
 from millstream_server.coordinator.transactions.outcomes import OutcomeSender
 from millstream_server.coordinator.transactions.records import TRANSACTION_CODEC, Transaction
-from millstream_server.coordinator.transactions.shard import Outcome, Result, TransactionShard
+from millstream_server.coordinator.transactions.shard import (
+    EndReason,
+    TransactionResult,
+    TransactionShard,
+)
 
 _log = structlog.get_logger()
 
@@ -91,7 +95,7 @@ class TransactionRuntime(ShardRuntime[TransactionShard]):
         node_id: int,
         log: ShardLog,
         sender: OutcomeSender,
-        outcomes: Counter[Outcome],
+        outcomes: Counter[EndReason],
         **options: Any,
     ) -> None:
         """``outcomes`` counts the decisions, and ``options`` are those of ``ShardRuntime``."""
@@ -104,7 +108,7 @@ class TransactionRuntime(ShardRuntime[TransactionShard]):
     async def finish_commits(self, timeout_s: float) -> None:
         """Wait until the commits decided so far have all their markers. Raises ServiceError."""
         # A decision is delivered only once it is stored, and this reply waits for earlier records.
-        await self.call(lambda _, __: Result(None), essential=True)
+        await self.call(lambda _, __: TransactionResult(None), essential=True)
         names = {
             task: name
             for name, task in self._completing.items()
@@ -126,11 +130,11 @@ class TransactionRuntime(ShardRuntime[TransactionShard]):
             await asyncio.wait((task,), timeout=timeout_s)
 
     def _on_stored(self, result: ShardResult[Any, Any]) -> None:
-        assert isinstance(result, Result)
+        assert isinstance(result, TransactionResult)
         if result.outcome is not None:
             self._outcomes[result.outcome] += 1
         for name, transaction in result.ending:
-            if result.outcome is Outcome.TIMED_OUT:
+            if result.outcome is EndReason.TIMED_OUT:
                 _log.warning(
                     "aborted a transaction after its timeout",
                     transactional_id=shortened(name),

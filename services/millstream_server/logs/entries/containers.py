@@ -17,7 +17,7 @@ _STREAMS: dict[str, Headers] = {name: (("stream", name.encode()),) for name in (
 _HEADERS_BYTES_MAX = 2048
 
 
-class Wrapped(NamedTuple):
+class UnwrappedLine(NamedTuple):
     """A line that a container wrote."""
 
     # Lines of different streams may be interleaved, and are never joined.
@@ -30,7 +30,7 @@ class Wrapped(NamedTuple):
     is_partial: bool = False
 
 
-def container_line(text: str) -> Wrapped | None:
+def container_line(text: str) -> UnwrappedLine | None:
     """Return the line inside a container's wrapper, or None if there is no such wrapper."""
     if not (text.startswith(('{"log"', "[pod/")) or " |" in text or _CRI.match(text)):
         return None
@@ -42,11 +42,11 @@ def container_line(text: str) -> Wrapped | None:
     inner = layer.inner
     if name in ("compose", "kubectl") and text.endswith(inner):
         prefix = text[: len(text) - len(inner)]
-        return Wrapped(prefix.rstrip(), inner, prefix)
+        return UnwrappedLine(prefix.rstrip(), inner, prefix)
     stream = str(fields.get("stream", ""))
     headers = _STREAMS.get(stream) or (("stream", _encode(stream)),)
     if name == "cri":
-        return Wrapped(stream, inner, "", headers, str(fields.get("logtag")).startswith("P"))
+        return UnwrappedLine(stream, inner, "", headers, str(fields.get("logtag")).startswith("P"))
     labels = fields.get("attrs", {})
     # A wrapper with more information than headers can hold is stored as it is.
     if name != "docker" or fields.keys() - _DOCKER_FIELDS or not isinstance(labels, dict):
@@ -56,7 +56,9 @@ def container_line(text: str) -> Wrapped | None:
     if (labels or stream not in _STREAMS) and headers_bytes(headers) > _HEADERS_BYTES_MAX:
         return None
     is_partial = not inner.endswith("\n")
-    return Wrapped(stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial)
+    return UnwrappedLine(
+        stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial
+    )
 
 
 def headers_bytes(headers: Headers) -> int:

@@ -14,7 +14,7 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from millstream_server.logs.entries.containers import Wrapped
+from millstream_server.logs.entries.containers import UnwrappedLine
 from millstream_server.logs.entries.encodings import ends_with_invalid_byte, restore_invalid_bytes
 from millstream_server.logs.entries.split_ids import SplitIds
 
@@ -26,7 +26,7 @@ class ContainerLine(NamedTuple):
     """A line or a part of a line, without its wrapper."""
 
     offset: int
-    wrapped: Wrapped
+    wrapped: UnwrappedLine
     time_ms: int | None
     arrived_ms: int
     # Empty unless this is one of several pieces of a line.

@@ -26,7 +26,7 @@ _TAB = "#011"
 _FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at ))")
 
 
-class Envelope(NamedTuple):
+class LineEnvelope(NamedTuple):
     """A line that carries one line of a process's output."""
 
     text: str
@@ -48,7 +48,7 @@ def may_have_trace(text: str) -> bool:
     return " call last):" in text or _FRAME.search(text) is not None
 
 
-def envelope_of(text: str) -> Envelope | None:
+def envelope_of(text: str) -> LineEnvelope | None:
     """Return a line's envelope, or None if it has none."""
     layer = recognize(text)
     if layer is None or layer.inner is None or layer.format.name not in _SENDER_FIELDS:
@@ -56,6 +56,6 @@ def envelope_of(text: str) -> Envelope | None:
     sender = tuple(str(layer.fields.get(name)) for name in _SENDER_FIELDS[layer.format.name])
     if layer.format.name == "journald":
         found = _MESSAGE.search(text)
-        return Envelope(text, sender, layer.inner, found.end()) if found else None
+        return LineEnvelope(text, sender, layer.inner, found.end()) if found else None
     message = layer.inner.replace(_TAB, "\t", 1) if layer.inner.startswith(_TAB) else layer.inner
-    return Envelope(text, sender, message, len(text))
+    return LineEnvelope(text, sender, message, len(text))

@@ -97,7 +97,7 @@ _ANY_SIGN = re.compile(
 )
 
 
-class _Trace(Enum):
+class _TracePart(Enum):
     """The part of a stack trace that an entry's last line belongs to."""
 
     NONE = auto()
@@ -111,7 +111,7 @@ class _Trace(Enum):
     GO = auto()
 
 
-class Joiner:
+class LineJoiner:
     """Judges the non-blank lines that follow an entry's first line."""
 
     def __init__(self, first: str, has_time: bool) -> None:
@@ -123,18 +123,18 @@ class Joiner:
         self._count = 1
         self._free_lines = 0
         self._invalid_fields = 0
-        self._trace = _Trace.NONE
+        self._trace = _TracePart.NONE
         if _PYTHON.search(start):
-            self._trace = _Trace.PYTHON_FRAMES
+            self._trace = _TracePart.PYTHON_FRAMES
         elif start.startswith(_GO) or _GOROUTINE.match(start):
-            self._trace = _Trace.GO
+            self._trace = _TracePart.GO
         elif start.startswith(_UNCAUGHT) or _QUALIFIED_EXCEPTION.match(start):
-            self._trace = _Trace.MESSAGE
+            self._trace = _TracePart.MESSAGE
 
     @property
     def awaits_frame(self) -> bool:
         """True if the last accepted line continues the entry only in case that a frame follows."""
-        return self._trace is _Trace.MESSAGE and self._free_lines > 0
+        return self._trace is _TracePart.MESSAGE and self._free_lines > 0
 
     def accepts(self, text: str, has_time: bool) -> bool:
         """Return True if the line continues the entry."""
@@ -165,23 +165,23 @@ class Joiner:
         if not has_time and self._is_logger_or_runtime_part(start):
             return True
         if _PYTHON.match(start):
-            is_chained = self._trace is _Trace.PYTHON_CHAIN or start.startswith("Stack")
-            return (is_chained or self._announces_trace()) and self._enter(_Trace.PYTHON_FRAMES)
+            is_chained = self._trace is _TracePart.PYTHON_CHAIN or start.startswith("Stack")
+            return (is_chained or self._announces_trace()) and self._enter(_TracePart.PYTHON_FRAMES)
         if start.startswith((" ", "\t")):
             return self._continues_indented(start, has_time)
         if start.startswith(_PYTHON_CHAIN):
-            return self._trace is not _Trace.NONE and self._enter(_Trace.PYTHON_CHAIN)
-        if self._trace is _Trace.PYTHON_FRAMES and _PYTHON_EXCEPTION.match(start):
+            return self._trace is not _TracePart.NONE and self._enter(_TracePart.PYTHON_CHAIN)
+        if self._trace is _TracePart.PYTHON_FRAMES and _PYTHON_EXCEPTION.match(start):
             invalid = _INVALID_FIELDS.search(start)
             self._invalid_fields = int(invalid[1]) if invalid else 0
-            return self._enter(_Trace.PYTHON_END)
+            return self._enter(_TracePart.PYTHON_END)
         if _EXCEPTION.match(start):
-            return self._announces_trace() and self._enter(_Trace.MESSAGE)
+            return self._announces_trace() and self._enter(_TracePart.MESSAGE)
         if _TRACE_PART.match(start):
-            return not start.startswith("Caused") or self._enter(_Trace.MESSAGE)
+            return not start.startswith("Caused") or self._enter(_TracePart.MESSAGE)
         if _GOROUTINE.match(start):
-            return self._enter(_Trace.GO)
-        if self._trace is _Trace.GO:
+            return self._enter(_TracePart.GO)
+        if self._trace is _TracePart.GO:
             return bool(_GO_PART.match(start if len(text) <= _EXAMINED_CHARS else start + ")"))
         if _SQL_CLAUSE.match(start) and _SQL.search(self._start):
             return not self._previous.endswith(";")
@@ -198,7 +198,7 @@ class Joiner:
 
     def _is_logger_or_runtime_part(self, start: str) -> bool:
         """Return True for a line that only loguru, zap or Node.js writes in a stack trace."""
-        if self._trace is _Trace.PYTHON_FRAMES:
+        if self._trace is _TracePart.PYTHON_FRAMES:
             return start.startswith(_LOGURU_FRAME)
         if not _NODE_LOCATION.match(self._start):
             return bool(_ZAP.match(self._start) and _ZAP_FUNCTION.match(start))
@@ -207,15 +207,15 @@ class Joiner:
                 _LEVEL.match(start) or _STRUCTURED.match(start) or _NODE_LOCATION.match(start)
             )
         if self._count == 3 and self._previous.endswith("^") and _NODE_ERROR.match(start):
-            return self._enter(_Trace.MESSAGE)
-        return start.startswith(("^", "Node.js v")) and self._enter(_Trace.NONE)
+            return self._enter(_TracePart.MESSAGE)
+        return start.startswith(("^", "Node.js v")) and self._enter(_TracePart.NONE)
 
     def _continues_indented(self, start: str, has_time: bool) -> bool:
         if start == _PYTHON_GROUP_END:
-            return self._enter(_Trace.PYTHON_END)
+            return self._enter(_TracePart.PYTHON_END)
         if _FRAME.match(start):
-            return self._trace is not _Trace.MESSAGE or self._enter(_Trace.NONE)
-        if start.startswith("\t") or self._trace is _Trace.PYTHON_FRAMES:
+            return self._trace is not _TracePart.MESSAGE or self._enter(_TracePart.NONE)
+        if start.startswith("\t") or self._trace is _TracePart.PYTHON_FRAMES:
             return not self._start.startswith("\t")
         # Some loggers pad the level or the day, and some files are indented throughout.
         if _LEVEL.match(start) or (has_time and _LEADING_TIME.match(start)):
@@ -232,15 +232,15 @@ class Joiner:
         if _LEVEL_ANYWHERE.search(start) or _states_level(start):
             return False
         # No sign marks the end of a Python exception's message, except the next line's time.
-        if self._trace is _Trace.PYTHON_END:
+        if self._trace is _TracePart.PYTHON_END:
             return self._has_time
-        return self._trace is _Trace.MESSAGE
+        return self._trace is _TracePart.MESSAGE
 
     def _announces_trace(self) -> bool:
         start = self._start
         if start.startswith(_UNCAUGHT) and start.endswith(":"):  # a thread of Python
             return self._count == 1
-        if self._trace is not _Trace.NONE or _FRAME.match(self._previous):
+        if self._trace is not _TracePart.NONE or _FRAME.match(self._previous):
             return False
         return not _EXCEPTION.match(start) and self._has_level("warning")
 
@@ -255,7 +255,7 @@ class Joiner:
         first = recognize(self._first[: 2 * _EXAMINED_CHARS])
         return first is not None and first.fields.get("pid") == part.fields.get("pid")
 
-    def _enter(self, trace: _Trace) -> bool:
+    def _enter(self, trace: _TracePart) -> bool:
         self._trace = trace
         self._free_lines = 0
         return True

@@ -22,22 +22,22 @@ from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
     Headers,
-    Wrapped,
+    UnwrappedLine,
     container_line,
     headers_bytes,
 )
 from millstream_server.logs.entries.cut_lines import ContainerLine, CutLineAssembler
 from millstream_server.logs.entries.encodings import decode_keeping_invalid_bytes
-from millstream_server.logs.entries.envelopes import Envelope, envelope_of, may_have_trace
+from millstream_server.logs.entries.envelopes import LineEnvelope, envelope_of, may_have_trace
 from millstream_server.logs.entries.joining import (
-    Joiner,
+    LineJoiner,
     are_unrelated,
     is_trace_line,
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
 from millstream_server.logs.entries.split_ids import SplitIds
-from millstream_server.logs.entries.timeline import Timeline
+from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
 
 #: Leaves space for a key and headers within the default max.message.bytes.
@@ -64,21 +64,21 @@ class Entry(NamedTuple):
     headers: Headers
 
 
-class _Draft:
+class _EntryDraft:
     """An entry that has not been returned yet. Most keep the defaults of the class."""
 
     stream: Hashable = None
     prefix = ""
     headers: Headers = ()
-    joiner: Joiner | None = None
+    joiner: LineJoiner | None = None
     blank_lines = ""
     last_offset = 0
     split_id = ""
     # The envelopes of the first and the last line, if ``lines`` holds their messages.
-    envelope: Envelope | None = None
-    last_envelope: Envelope | None = None
+    envelope: LineEnvelope | None = None
+    last_envelope: LineEnvelope | None = None
     # The last lines, if they belong to the entry only in case that a frame follows.
-    tentative: tuple["_Draft", ...] = ()
+    tentative: tuple["_EntryDraft", ...] = ()
 
     def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
         self.offset = offset
@@ -87,7 +87,7 @@ class _Draft:
         self.time_ms = time_ms
         self.arrived_ms = now_ms
 
-    def unwrap(self, wrapped: Wrapped) -> None:
+    def unwrap(self, wrapped: UnwrappedLine) -> None:
         """Replace the only line by the container's line that it holds."""
         self.stream = wrapped.stream
         self.prefix = wrapped.prefix
@@ -95,7 +95,7 @@ class _Draft:
         self.lines[0] = wrapped.text
         self.size = len(wrapped.text)
 
-    def open_envelope(self, envelope: Envelope) -> None:
+    def open_envelope(self, envelope: LineEnvelope) -> None:
         """Replace the only line by its message, in the stream of its sender."""
         self.envelope = envelope
         self.stream = envelope.sender
@@ -137,11 +137,11 @@ class EntryReader:
             self._splitter.split_ids[position] = continued.pop(_NO_STREAM)
         #: The parts of containers' lines, which may continue in the next file.
         self.cut_lines = CutLineAssembler(self._ids, continued)
-        self._timeline = Timeline(zone, day_first)
+        self._timeline = SourceTimeline(zone, day_first)
         self._splits = 0
-        self._drafts: deque[_Draft] = deque()
+        self._drafts: deque[_EntryDraft] = deque()
         # By stream, the draft that may continue.
-        self._open: dict[Hashable, _Draft] = {}
+        self._open: dict[Hashable, _EntryDraft] = {}
         # The senders of envelopes that are writing a stack trace.
         self._traces: list[Hashable] = []
 
@@ -202,7 +202,7 @@ class EntryReader:
         read_time = self._timeline.read
         split_ids = self._splitter.split_ids
         for offset, text in lines:
-            draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
+            draft = _EntryDraft(offset, text, read_time(text, now_ms), now_ms)
             if split_ids:
                 draft.split_id = split_ids.get(offset, "")
             if wrapped := container_line(text):
@@ -211,7 +211,7 @@ class EntryReader:
                 self._add(draft)
         self._splitter.invalid_lines.clear()
 
-    def _add_enveloped(self, line: _Draft) -> bool:
+    def _add_enveloped(self, line: _EntryDraft) -> bool:
         """Add a line of syslog or the journal if its sender is writing a stack trace."""
         text = line.lines[0]
         if not (self._traces or may_have_trace(text)):
@@ -242,7 +242,7 @@ class EntryReader:
             self._open[None] = self._open.pop(sender)
         return True
 
-    def _reopen_last_line(self, sender: Hashable, line: _Draft) -> None:
+    def _reopen_last_line(self, sender: Hashable, line: _EntryDraft) -> None:
         """Let a stack trace join the sender's last line, if that is still held."""
         for draft in islice(reversed(self._drafts), _TRACES_MAX):
             envelope = draft.envelope or envelope_of(draft.lines[0])
@@ -253,7 +253,7 @@ class EntryReader:
                     self._open[sender] = draft
                 return
 
-    def _add_wrapped(self, draft: _Draft, wrapped: Wrapped) -> None:
+    def _add_wrapped(self, draft: _EntryDraft, wrapped: UnwrappedLine) -> None:
         if not (wrapped.is_partial or self.cut_lines.expects(wrapped.stream)):
             draft.unwrap(wrapped)
             self._add(draft)
@@ -267,12 +267,12 @@ class EntryReader:
             self._add_container_line(line)
 
     def _add_container_line(self, line: ContainerLine) -> None:
-        draft = _Draft(line.offset, line.wrapped.text, line.time_ms, line.arrived_ms)
+        draft = _EntryDraft(line.offset, line.wrapped.text, line.time_ms, line.arrived_ms)
         draft.unwrap(line.wrapped)
         draft.split_id = line.split_id
         self._add(draft)
 
-    def _add(self, line: _Draft) -> None:
+    def _add(self, line: _EntryDraft) -> None:
         text = line.lines[0]
         previous = self._open.get(line.stream)
         if not text or text.isspace():
@@ -286,14 +286,14 @@ class EntryReader:
             self._open[line.stream] = line
             self._drafts.append(line)
 
-    def _join(self, draft: _Draft, line: _Draft) -> bool:
+    def _join(self, draft: _EntryDraft, line: _EntryDraft) -> bool:
         text = line.lines[0]
         if len(draft.lines) == 1 and are_unrelated(draft.lines[0], text):
             return False
         size = draft.size + len(draft.blank_lines) + 1 + line.size
         if size > self._bytes_max or line.split_id:
             return False
-        joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
+        joiner = draft.joiner = draft.joiner or LineJoiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
             line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
             line.offset = draft.last_offset
@@ -309,7 +309,7 @@ class EntryReader:
         draft.tentative = (*draft.tentative, line) if joiner.awaits_frame else ()
         return True
 
-    def _states_time(self, draft: _Draft) -> bool:
+    def _states_time(self, draft: _EntryDraft) -> bool:
         """Return True if the text has a time, and not only its wrapper."""
         if draft.stream is None:
             return draft.time_ms is not None
@@ -347,7 +347,7 @@ class EntryReader:
                 entries.append(Entry(value, time_ms, draft.headers))
         return entries
 
-    def _pieces(self, entry: Entry, draft: _Draft) -> list[Entry]:
+    def _pieces(self, entry: Entry, draft: _EntryDraft) -> list[Entry]:
         """Split an entry if it is too large. A draft with an id is already a piece of a line."""
         value, time_ms, headers = entry
         if not draft.split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
@@ -360,7 +360,7 @@ class EntryReader:
         return pieces
 
 
-def _are_close(first: _Draft, second: _Draft) -> bool:
+def _are_close(first: _EntryDraft, second: _EntryDraft) -> bool:
     if first.time_ms is None or second.time_ms is None:
         return True
     return abs(first.time_ms - second.time_ms) <= _DELAY_MS_MAX

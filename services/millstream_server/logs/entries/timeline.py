@@ -19,7 +19,7 @@ _INHERITANCE_MS = 2000
 _DISORDER_MS = 5 * 60_000
 
 
-class Timeline:
+class SourceTimeline:
     """Reads the times of consecutive lines. ``now_ms`` is when a line was written at the latest."""
 
     def __init__(self, zone: tzinfo, day_first: bool | None) -> None:

@@ -84,7 +84,7 @@ class Lines(Struct):
         )
 
 
-class Publisher(Protocol):
+class LinePublisher(Protocol):
     """Appends records on the leaders of their partitions. The broker implements it."""
 
     async def writable_topic(self, name: str, caller: Caller) -> TopicState:
@@ -97,7 +97,7 @@ class Publisher(Protocol):
         """Append lines to a topic, and wait for all in-sync replicas. Raises ServiceError."""
 
 
-class Budget(Protocol):
+class InFlightBudget(Protocol):
     """Limits the total size of the requests in flight."""
 
     def take(self, size: int, retry_after_ms: int) -> None:
@@ -107,7 +107,7 @@ class Budget(Protocol):
         """Release reserved bytes."""
 
 
-class Source(Struct, frozen=True):
+class LineSource(Struct, frozen=True):
     """The topic, key and headers that the lines of one sender share."""
 
     topic: str
@@ -132,10 +132,10 @@ class Source(Struct, frozen=True):
         return self.shared_bytes + _RECORD_FRAMING_BYTES + _HEADER_FRAMING_BYTES * len(self.headers)
 
 
-class Target(Struct, frozen=True):
+class LineTarget(Struct, frozen=True):
     """A source, and the partition that its lines are written to."""
 
-    source: Source
+    source: LineSource
     partition: int
     settings: TopicSettings
 
@@ -148,8 +148,8 @@ class Target(Struct, frozen=True):
 class LineStore(Struct, frozen=True):
     """The parts and settings of a broker that all protocols use to store lines."""
 
-    publisher: Publisher
-    budget: Budget
+    publisher: LinePublisher
+    budget: InFlightBudget
     clock: Clock
     topic_defaults: Mapping[str, str]
     request_bytes_max: int
@@ -188,7 +188,7 @@ class LineWriter:
         self._portion_records = 0
         self._portion_bytes = 0
 
-    async def target(self, source: Source) -> Target | ServiceError:
+    async def target(self, source: LineSource) -> LineTarget | ServiceError:
         """Return a source's target, or the permanent error with which to ``reject`` its lines."""
         name = source.topic
         store = self._store
@@ -204,7 +204,7 @@ class LineWriter:
         if isinstance(topic, ServiceError):
             return topic
         partition = store.publisher.partition_for(topic, source.key)
-        return Target(source, partition, settings(topic.configs, store.topic_defaults))
+        return LineTarget(source, partition, settings(topic.configs, store.topic_defaults))
 
     async def submit_to_worker(self, task: bytes) -> bytes:
         """Return a conversion worker's result for a task."""
@@ -213,7 +213,7 @@ class LineWriter:
         except ServiceError as error:
             raise _unavailable(error) from None
 
-    async def add(self, target: Target, line: bytes, timestamp_ms: int | None) -> None:
+    async def add(self, target: LineTarget, line: bytes, timestamp_ms: int | None) -> None:
         """Add a line or reject it, first publishing the current portion if it is full."""
         try:
             self._check(target, line, timestamp_ms)
@@ -226,7 +226,7 @@ class LineWriter:
         self._extend(target, (line,), (timestamp_ms,), size)
 
     async def add_all(
-        self, target: Target, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
+        self, target: LineTarget, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
     ) -> None:
         """Like ``add`` for each line, but much cheaper."""
         if time_is_up():
@@ -260,7 +260,7 @@ class LineWriter:
         if self.first_error is not None and not self._has_stored:
             raise self.first_error
 
-    def _check(self, target: Target, line: bytes, timestamp_ms: int | None) -> None:
+    def _check(self, target: LineTarget, line: bytes, timestamp_ms: int | None) -> None:
         """Raise ServiceError for a line that would make the leader reject its whole portion."""
         check_record_size(target.source.shared_bytes + len(line), target.settings.max_message_bytes)
         bounds = target.settings.timestamp_bounds
@@ -269,7 +269,7 @@ class LineWriter:
         if violation := bounds.violation(timestamp_ms, self._store.clock.wall_ms()):
             raise ServiceError(Reason.INVALID_REQUEST, violation)
 
-    def _are_in_bounds(self, target: Target, timestamps_ms: Sequence[int | None]) -> bool:
+    def _are_in_bounds(self, target: LineTarget, timestamps_ms: Sequence[int | None]) -> bool:
         bounds = target.settings.timestamp_bounds
         if bounds is None:
             return True
@@ -284,7 +284,7 @@ class LineWriter:
 
     def _extend(
         self,
-        target: Target,
+        target: LineTarget,
         values: Sequence[bytes],
         timestamps_ms: Sequence[int | None],
         size: int,

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
-from millstream_server.logs.line.exceptions import Raised, exceptions_in
+from millstream_server.logs.line.exceptions import ParsedException, exceptions_in
 from millstream_server.logs.line.fields import (
     NESTED,
     ZERO_IDS,
@@ -135,7 +135,7 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     return pb.LogLine(structured=bool(shown), other_json=_encoded(other), **core)
 
 
-def raised_in(message: str, exception: str) -> list[Raised]:
+def raised_in(message: str, exception: str) -> list[ParsedException]:
     """Return ``exceptions_in`` for a line's field ``exception``, or else for its message."""
     chain = exceptions_in(exception) if exception else []
     if not (chain and chain[0].frame) and stack_trace_in(message):

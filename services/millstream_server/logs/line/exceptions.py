@@ -60,7 +60,7 @@ _RUNTIME_FUNCTION = re.compile(r"(?:javax?|jakarta|jdk|(?:com\.)?sun|kotlinx?|sc
 _APPLICATION, _UNKNOWN, _LIBRARY, _RUNTIME = range(4)
 
 
-class Raised(NamedTuple):
+class ParsedException(NamedTuple):
     """One exception. A part that the text lacks is empty."""
 
     type: str
@@ -112,7 +112,7 @@ def _distance_from_application(frame: _StackFrame) -> int:
     return _APPLICATION if path else _UNKNOWN
 
 
-def exceptions_in(text: str) -> list[Raised]:
+def exceptions_in(text: str) -> list[ParsedException]:
     """Return the exception in a text, if there is one, followed by its root cause, if it has one.
     The first member of a group counts as its cause."""
     lines = text.split("\n")
@@ -124,8 +124,8 @@ def exceptions_in(text: str) -> list[Raised]:
     return list(dict.fromkeys(found or _with_at_frames(lines)))
 
 
-def _python(lines: list[str]) -> list[Raised]:
-    found: list[Raised] = []
+def _python(lines: list[str]) -> list[ParsedException]:
+    found: list[ParsedException] = []
     frames: list[_StackFrame] = []
     last = 0
     expects_heading = False
@@ -139,12 +139,12 @@ def _python(lines: list[str]) -> list[Raised]:
         elif content.startswith(_PYTHON_LINKS) or (margin and content.startswith("-+-")):
             # A cause that was never raised has no frames.
             if not found and (heading := _HEADING.match(previous)):
-                found.append(Raised(heading[1], heading[2] or "", ""))
+                found.append(ParsedException(heading[1], heading[2] or "", ""))
             expects_heading = True
         elif expects_heading and (heading := _HEADING.match(content)):
             if not margin or len(margin[1]) <= _TOP_GROUP_INDENT:
                 last = len(found)
-            found.append(Raised(heading[1], heading[2] or "", *_origin_of(frames[::-1])))
+            found.append(ParsedException(heading[1], heading[2] or "", *_origin_of(frames[::-1])))
             frames = []
             expects_heading = False
         previous = content
@@ -156,7 +156,7 @@ def _python(lines: list[str]) -> list[Raised]:
     return found[last : last + 1] + causes[:1]
 
 
-def _go(lines: list[str]) -> list[Raised]:
+def _go(lines: list[str]) -> list[ParsedException]:
     heading = next(filter(None, map(_GO_HEADING.search, lines)), None)
     frames: list[_StackFrame] = []
     for call, line in pairwise(lines):
@@ -169,12 +169,12 @@ def _go(lines: list[str]) -> list[Raised]:
             elif not function.startswith(_GO_RUNTIME):
                 frames.append(_StackFrame(function.rpartition("/")[2], place[1]))
     if heading:
-        return [Raised(heading[1], heading[2], *_origin_of(frames))]
+        return [ParsedException(heading[1], heading[2], *_origin_of(frames))]
     has_panic = any(line.startswith("panic(") for line in lines)
-    return [Raised("panic", "", *_origin_of(frames))] if has_panic else []
+    return [ParsedException("panic", "", *_origin_of(frames))] if has_panic else []
 
 
-def _with_at_frames(lines: list[str]) -> list[Raised]:
+def _with_at_frames(lines: list[str]) -> list[ParsedException]:
     """Parse the stack traces of Java, JavaScript and .NET, and a heading without frames."""
     start = next((at for at, line in enumerate(lines) if _AT_FRAME.match(line)), len(lines))
     outer, *inner = "\n".join(lines[:start]).split(_DOTNET_CAUSE)
@@ -195,13 +195,13 @@ def _with_at_frames(lines: list[str]) -> list[Raised]:
     return raised
 
 
-def _raised(headings: list[str], lines: list[str]) -> list[Raised]:
+def _raised(headings: list[str], lines: list[str]) -> list[ParsedException]:
     """Return an exception if one of ``headings`` names it. Its frame is the first in ``lines``."""
     frame, caller = _origin_of(_first_frames(lines))
     texts = [_INTRODUCTION.sub("", line, count=1) for line in reversed(headings)]
     for find in (_TYPED_HEADING.match, _TYPED_HEADING.search, _HEADING.match)[: 3 if frame else 1]:
         if heading := next(filter(None, map(find, texts)), None):
-            return [Raised(heading[1], (heading[2] or "").strip(), frame, caller)]
+            return [ParsedException(heading[1], (heading[2] or "").strip(), frame, caller)]
     return []
 
 

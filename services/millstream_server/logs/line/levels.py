@@ -20,7 +20,7 @@ __all__ = [
     "DEFAULT_LEVEL_KEYS",
     "LEVEL",
     "LEVELS",
-    "Sign",
+    "LevelSign",
     "layer_rank",
     "level_name",
     "level_signs",
@@ -41,7 +41,7 @@ _DEFAULTS = [(row, RANKS[row.default_level]) for row in JSON_FORMATS if row.defa
 DEFAULT_LEVEL_KEYS = [key for row, _ in _DEFAULTS for key in row.keys]
 
 
-class Sign(NamedTuple):
+class LevelSign(NamedTuple):
     """Evidence of a level in lower-case stored bytes."""
 
     #: The ``mark`` of a format: a literal that every line of the format contains.
@@ -50,7 +50,7 @@ class Sign(NamedTuple):
     pattern: bytes
 
 
-def level_signs(ranks: Collection[int]) -> list[Sign]:
+def level_signs(ranks: Collection[int]) -> list[LevelSign]:
     """Return the signs of the lines that have one of these levels, but neither its name nor its
     number in ``CODED_LEVELS``."""
     signs = {(row.mark, row.mark) for row, rank in _DEFAULTS if rank in ranks}
@@ -61,7 +61,7 @@ def level_signs(ranks: Collection[int]) -> list[Sign]:
                 signs.add((codes.mark or row.mark, codes.context % f"(?:{wanted.lower()})"))
     # Each sign costs a pass over the data, so formats with the same mark share a sign.
     return [
-        Sign(gate.encode(), "|".join(pattern for _, pattern in group).encode())
+        LevelSign(gate.encode(), "|".join(pattern for _, pattern in group).encode())
         for gate, group in groupby(sorted(signs), key=lambda sign: sign[0])
     ]
 

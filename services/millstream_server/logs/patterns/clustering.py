@@ -41,7 +41,9 @@ def clusters_of(signatures: Iterable[Signature]) -> Steps[list[list[Signature]]]
             families[signature.level, Phrase.of(signature.text).gaps].append(signature)
         yield
     for members in families.values():
-        clusters += (yield from _Family().clusters(members)) if len(members) > 1 else [members]
+        clusters += (
+            (yield from _SignatureFamily().clusters(members)) if len(members) > 1 else [members]
+        )
     return clusters
 
 
@@ -65,7 +67,7 @@ def variants_needed(template: Words, places: Sequence[int]) -> int:
     return VARIANTS_MIN if is_specific else _VAGUE_VARIANTS_MIN
 
 
-class _Family:
+class _SignatureFamily:
     """Merges signatures with the same level and punctuation."""
 
     def __init__(self) -> None:

@@ -18,7 +18,7 @@ from millstream_server.logs.patterns.words import WILDCARD, Phrase, with_wildcar
 _PLACES_MAX = 24
 
 
-class Recognition(NamedTuple):
+class NoveltyVerdict(NamedTuple):
     """The verdict on a signature."""
 
     is_new: bool
@@ -40,7 +40,7 @@ def pattern_id(signature: Signature) -> str:
     return f"{_mark(*without_names(signature)):016x}"
 
 
-def recognize(signature: Signature, known: Container[int]) -> Recognition:
+def recognize(signature: Signature, known: Container[int]) -> NoveltyVerdict:
     """Compare a signature with the marks of earlier ones. More marks never make it new."""
     level, text = without_names(signature)
     own = _mark(level, text)
@@ -53,10 +53,10 @@ def recognize(signature: Signature, known: Container[int]) -> Recognition:
         variant = _mark(level, Phrase(gaps, template).text)
         counts = [variant ^ count for count in range(1, variants_needed(template, [place]))]
         if counts[-1] in known:
-            return Recognition(False, counts[-1:])
+            return NoveltyVerdict(False, counts[-1:])
         seen = max((index + 1 for index, mark in enumerate(counts) if mark in known), default=0)
         marks.append(counts[max(0, seen - 1) if own in known else seen])
-    return Recognition(own not in known, marks)
+    return NoveltyVerdict(own not in known, marks)
 
 
 def _mark(*parts: str) -> int:

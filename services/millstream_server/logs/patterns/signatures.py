@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from millstream_server.logs.line.core_fields import EXCEPTION, raised_in, shown_layers
-from millstream_server.logs.line.exceptions import Raised
+from millstream_server.logs.line.exceptions import ParsedException
 from millstream_server.logs.line.fields import Field, Fields, Line
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.layers import MESSAGE, Layer, by_precedence
@@ -110,7 +110,7 @@ def has_plain_message(line: Line) -> bool:
     )
 
 
-def _content(line: Line) -> tuple[str | Fields, list[Raised]]:
+def _content(line: Line) -> tuple[str | Fields, list[ParsedException]]:
     """Return a line's message or else its members, and its exceptions if they have a frame."""
     layers = [line.json] if line.json and has_plain_message(line) else shown_layers(line)
     inner = layers[-1].inner if layers else line.text

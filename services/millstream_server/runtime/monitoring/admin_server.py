@@ -20,7 +20,12 @@ from prometheus_client.metrics_core import Metric
 from millstream.transport import Limits
 from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.network.addresses import EVERYWHERE
-from millstream_server.runtime.transport.exchange import Accepted, Exchange, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import (
+    AcceptedConnection,
+    HttpExchange,
+    HttpHandler,
+    Request,
+)
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.response import respond_text
@@ -40,7 +45,7 @@ _WRONG_PORT = (
 )
 
 
-class _Collected:
+class _CollectedMetrics:
     """A registry for ``generate_latest`` with metrics that were collected on the event loop."""
 
     def __init__(self, metrics: Iterable[Metric]) -> None:
@@ -50,11 +55,11 @@ class _Collected:
         return self._metrics
 
 
-class _Connection(Http1Connection):
+class _AdminConnection(Http1Connection):
     """Stays in ``connections`` while it is open, and closes if there are too many."""
 
     def __init__(
-        self, connections: set[Accepted], budget: TimeBudget, handler: HttpHandler
+        self, connections: set[AcceptedConnection], budget: TimeBudget, handler: HttpHandler
     ) -> None:
         super().__init__(
             _DISCARD_BODIES,
@@ -86,21 +91,21 @@ class _Connection(Http1Connection):
         return bool(self._tasks)
 
 
-class _Context(Struct):
+class _AdminContext(Struct):
     request: Request
-    exchange: Exchange
+    exchange: HttpExchange
 
     def respond(self, status: int, text: str) -> None:
         respond_text(self.request, self.exchange, status, [], text)
 
 
 def _get(
-    match: str | Callable[[Request], bool], handler: Callable[[_Context], Awaitable[None]]
-) -> Route[_Context]:
+    match: str | Callable[[Request], bool], handler: Callable[[_AdminContext], Awaitable[None]]
+) -> Route[_AdminContext]:
     return Route(match, {b"GET": handler, b"HEAD": handler})
 
 
-async def _send_text(status: int, text: str, context: _Context) -> None:
+async def _send_text(status: int, text: str, context: _AdminContext) -> None:
     context.respond(status, text)
 
 
@@ -122,7 +127,7 @@ class AdminServer:
         self._is_ready = is_ready
         self._rejection_reason = rejection_reason
         self._server: asyncio.Server | None = None
-        self._connections: set[Accepted] = set()
+        self._connections: set[AcceptedConnection] = set()
         # Not the budget of the other ports, so that probes never wait for clients.
         self._budget = TimeBudget()
         self._routes = RouteTable(
@@ -160,17 +165,17 @@ class AdminServer:
         if tasks:
             await asyncio.wait(tasks)
 
-    def _new_connection(self) -> Accepted:
-        return _Connection(self._connections, self._budget, self._serve)
+    def _new_connection(self) -> AcceptedConnection:
+        return _AdminConnection(self._connections, self._budget, self._serve)
 
-    async def _serve(self, request: Request, exchange: Exchange) -> None:
+    async def _serve(self, request: Request, exchange: HttpExchange) -> None:
         if handler := self._routes.find(request).handlers.get(request.method):
-            await handler(_Context(request, exchange))
+            await handler(_AdminContext(request, exchange))
         else:
             respond_text(request, exchange, 405, [(b"connection", b"close")], _WRONG_PORT)
 
-    async def _metrics(self, context: _Context) -> None:
-        body = await asyncio.to_thread(generate_latest, _Collected(self._registry.collect()))
+    async def _metrics(self, context: _AdminContext) -> None:
+        body = await asyncio.to_thread(generate_latest, _CollectedMetrics(self._registry.collect()))
         fields = [(b"content-type", CONTENT_TYPE_LATEST.encode())]
         accepted = dict(context.request.fields).get(b"accept-encoding", b"")
         if len(body) >= _COMPRESS_FROM_BYTES and accepts_gzip(accepted):
@@ -179,13 +184,13 @@ class AdminServer:
         context.exchange.respond(200, [*fields, (b"content-length", b"%d" % len(body))])
         context.exchange.end(b"" if context.request.method == b"HEAD" else body)
 
-    async def _startup(self, context: _Context) -> None:
+    async def _startup(self, context: _AdminContext) -> None:
         if self._has_started():
             context.respond(200, "started")
         else:
             context.respond(503, "not started")
 
-    async def _readiness(self, context: _Context) -> None:
+    async def _readiness(self, context: _AdminContext) -> None:
         if self._is_ready():
             reason = self._rejection_reason()
             context.respond(200, f"ready, but rejects writes: {reason}" if reason else "ready")

@@ -17,7 +17,7 @@ LEVELS = {
 }
 
 
-class _Output:
+class _LogOutput:
     """Writes rendered lines, and never raises. The log may be on the disk that has just filled, and
     an exception from a logging call would end the task that handles the full disk."""
 
@@ -73,7 +73,7 @@ def configure_logging(log_format: str, level: str, *, node_id: int | None = None
     ]
     if log_format != "json":
         shared.append(_escape_values)
-    output = _Output(sys.stderr)
+    output = _LogOutput(sys.stderr)
     structlog.configure(
         processors=[*shared, renderer],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),

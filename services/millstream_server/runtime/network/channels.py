@@ -57,7 +57,7 @@ def dialling_itself_at(listener: str, own_id: int, dial: Dial) -> Dial:
     return chosen
 
 
-class _Opened(Struct, frozen=True):
+class _OpenChannel(Struct, frozen=True):
     address: str
     channel: grpc.aio.Channel
     opened_s: float
@@ -78,7 +78,7 @@ class NodeChannels:
         self._failing_s_max = failing_s_max
         self._channels_max = channels_max
         # Least recently used first.
-        self._channels: dict[int, _Opened] = {}
+        self._channels: dict[int, _OpenChannel] = {}
         self._closing: set[asyncio.Future[None]] = set()
 
     def to(self, node_id: int, address: str) -> grpc.aio.Channel:
@@ -92,7 +92,7 @@ class NodeChannels:
         if opened is None:
             if len(self._channels) >= self._channels_max:
                 self._close(self._channels.pop(next(iter(self._channels))).channel)
-            opened = _Opened(address, self._dial(node_id, address, self._options), now_s)
+            opened = _OpenChannel(address, self._dial(node_id, address, self._options), now_s)
         self._channels[node_id] = opened
         return opened.channel
 
@@ -102,7 +102,7 @@ class NodeChannels:
         if opened is not None:
             self._close(opened.channel)
 
-    def _fails(self, opened: _Opened, now_s: float) -> bool:
+    def _fails(self, opened: _OpenChannel, now_s: float) -> bool:
         """True if there is no connection although there was time to establish one."""
         state = opened.channel.get_state()
         failed = state is grpc.ChannelConnectivity.TRANSIENT_FAILURE

@@ -31,7 +31,7 @@ class RequestError(OSError):
     """A request got no usable response."""
 
 
-class Response(msgspec.Struct, frozen=True):
+class HttpResponse(msgspec.Struct, frozen=True):
     """A response with any status. The names of its headers are case-insensitive."""
 
     status: int
@@ -60,7 +60,7 @@ def request(
     read_bytes: int = 0,
     use_proxy: bool = True,
     is_wanted: Callable[[], bool] = lambda: True,
-) -> Response:
+) -> HttpResponse:
     """Send a request, and read up to ``read_bytes`` of the response's body. Raises RequestError.
 
     This blocks for at most ``timeout_s``, however slowly the server responds. Credentials in the
@@ -72,7 +72,7 @@ def request(
         if event.endswith("send_request_headers.started") and not is_wanted():
             raise RequestError("the request was cancelled")
 
-    async def exchange() -> Response:
+    async def exchange() -> HttpResponse:
         target = httpx.URL(url)
         context = tls() if target.scheme == "https" else new_context(ssl.PROTOCOL_TLS_CLIENT)
         proxy = _proxy_for(target, tls) if use_proxy else None
@@ -88,7 +88,7 @@ def request(
             ) as response,
         ):
             start = await anext(response.aiter_raw(read_bytes), b"") if read_bytes else b""
-            return Response(response.status_code, response.headers, start)
+            return HttpResponse(response.status_code, response.headers, start)
 
     # Only the asynchronous client can be interrupted at a deadline. On the node's event loop, a
     # name lookup that hangs would delay those of other nodes, and asyncio.run would wait for it.

@@ -25,7 +25,7 @@ _SAN_KEYS = {"DNS:": "peer_dns", "URI:": "peer_uri", "email:": "peer_email"}
 _Names = Mapping[str, Iterable[bytes]]
 
 
-class Mapped(NamedTuple):
+class MappedPrincipal(NamedTuple):
     """The principal of a certificate, or the reason why it has none. Both are empty if there is no
     certificate."""
 
@@ -33,7 +33,7 @@ class Mapped(NamedTuple):
     problem: str = ""
 
 
-_NO_CERTIFICATE = Mapped()
+_NO_CERTIFICATE = MappedPrincipal()
 
 
 def default_principal(names: _Names) -> str:
@@ -42,7 +42,7 @@ def default_principal(names: _Names) -> str:
     return next(iter(found)).decode(errors="replace") if found else ""
 
 
-class _Rule:
+class _MappingRule:
     """``RULE:pattern/replacement/case``."""
 
     def __init__(self, pattern: str, replacement: str, case: str) -> None:
@@ -86,23 +86,25 @@ class PrincipalMapping:
                     "RULE:pattern/replacement/, which L or U may follow; separate rules with "
                     "commas, and write a slash within a rule as \\/"
                 )
-            self._rules.append(default_principal if found[1] is None else _Rule(*found.groups()))
+            self._rules.append(
+                default_principal if found[1] is None else _MappingRule(*found.groups())
+            )
             position = found.end()
         self._checks_names = checks_names
         self._cached = lru_cache(maxsize=1024)(self._map)
 
-    def apply(self, names: _Names) -> Mapped:
+    def apply(self, names: _Names) -> MappedPrincipal:
         """Map a verified certificate, given as gRPC's authentication context."""
         if not names:
             return _NO_CERTIFICATE
         return self._cached(tuple(names), *map(tuple, names.values()))
 
-    def _map(self, keys: tuple[str, ...], *values: tuple[bytes, ...]) -> Mapped:
+    def _map(self, keys: tuple[str, ...], *values: tuple[bytes, ...]) -> MappedPrincipal:
         names = dict(zip(keys, values, strict=True))
         principal = next(filter(None, (rule(names) for rule in self._rules)), "")
         if not principal:
             subject = b"".join(names.get("x509_subject", ())).decode(errors="replace")
-            return Mapped(
+            return MappedPrincipal(
                 problem="no rule in tls.principal.mapping.rules matches the client's certificate, "
                 f"whose subject is {subject!r}"
             )
@@ -110,8 +112,10 @@ class PrincipalMapping:
             if self._checks_names:
                 check_user_name(principal)
         except ServiceError as error:
-            return Mapped(problem=f"the client's certificate cannot log in: {error.message}")
-        return Mapped(principal)
+            return MappedPrincipal(
+                problem=f"the client's certificate cannot log in: {error.message}"
+            )
+        return MappedPrincipal(principal)
 
 
 def check_rules(rules: str) -> str:

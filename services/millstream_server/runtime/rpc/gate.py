@@ -8,12 +8,12 @@ import grpc
 from millstream_server.runtime.rpc.callers import Caller, Context
 from millstream_server.runtime.rpc.rows import Row, Stream
 
-#: The message of the cancellation with which ``Gate.watching`` interrupts a call. The client is
+#: The message of the cancellation with which ``CallGate.watching`` interrupts a call. The client is
 #: still connected, so the handler may send its pending results before it passes this on.
 ACCESS_LOST = "access lost"
 
 
-class Gate(Protocol):
+class CallGate(Protocol):
     """Implemented by ``security.serving.guard.Guard``."""
 
     async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
@@ -26,7 +26,7 @@ class Gate(Protocol):
         """
 
 
-class Throttle(Protocol):
+class CallThrottle(Protocol):
     """Implemented by ``security.quotas.calls.CallQuotas``."""
 
     @property

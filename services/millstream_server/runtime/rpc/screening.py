@@ -15,7 +15,7 @@ from millstream_server.runtime.network.node_secret import NODE_PROOF
 from millstream_server.runtime.rpc.callers import Callers, Context
 from millstream_server.runtime.rpc.errors import code_and_trailers
 from millstream_server.runtime.rpc.table import CallTable
-from millstream_server.runtime.transport.pending_logins import Anonymous
+from millstream_server.runtime.transport.pending_logins import AnonymousRequest
 from millstream_server.runtime.transport.server_call import Handler
 
 # The size limit of a request that needs no login. A health check has only the name of a service.
@@ -43,7 +43,7 @@ _KEPT_BYTES = {
 }
 
 
-class _Credentials:
+class _CredentialsContext:
     """The part of a call's context that authentication uses, for a client without a certificate."""
 
     def __init__(self, fields: Fields, peer: str) -> None:
@@ -66,14 +66,16 @@ class _Credentials:
 
 async def screen(
     table: CallTable, callers: Callers, http_method: bytes, path: bytes, fields: Fields, peer: str
-) -> Anonymous | None:
+) -> AnonymousRequest | None:
     """Implements the transport's ``Screen``. The body of a request is read only after a login, or
     if its method needs none. Other requests get the response that they would get anyway."""
     bytes_max = 0
     handler: Handler | None = None
     if (method := table.method_at(http_method, path.decode("latin-1"))) is not None:
         try:
-            if await table.logs_in(callers, method, cast("Context", _Credentials(fields, peer))):
+            if await table.logs_in(
+                callers, method, cast("Context", _CredentialsContext(fields, peer))
+            ):
                 return None
             bytes_max = _OPEN_BYTES_MAX if table.is_open(method) else 0
         except ServiceError as error:
@@ -82,7 +84,7 @@ async def screen(
             handler = grpc.stream_unary_rpc_method_handler(reject)
     found = dict(fields)
     kept = [(name, found[name][:size]) for name, size in _KEPT_BYTES.items() if name in found]
-    return Anonymous(path[: _KEPT_BYTES[b":path"]], kept, bytes_max, handler)
+    return AnonymousRequest(path[: _KEPT_BYTES[b":path"]], kept, bytes_max, handler)
 
 
 async def _reject(

@@ -24,7 +24,7 @@ from millstream_server.runtime.rpc.account import BYTES_OUT
 from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context
 from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_and_trailers, code_of
-from millstream_server.runtime.rpc.gate import CheckedStream, Gate, Throttle
+from millstream_server.runtime.rpc.gate import CallGate, CallThrottle, CheckedStream
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
 from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
@@ -80,9 +80,9 @@ class CallTable:
         self.refused = refused or RefusedPeers(registry)
         self.metrics = GrpcServerMetrics(registry)
         #: Set it before the server starts. Without a gate, clients may call all public methods.
-        self.gate: Gate | None = None
+        self.gate: CallGate | None = None
         #: Set it before the server starts. Without it, no quotas apply.
-        self.throttle: Throttle | None = None
+        self.throttle: CallThrottle | None = None
         #: While this is set, it precedes the calls of clients, and may raise ServiceError.
         self.precondition: Callable[[], None] | None = None
         #: The full names of the services that were added.
@@ -93,7 +93,7 @@ class CallTable:
         self.request_bytes_max: dict[str, int] = {}
         self._methods_by_http_path: dict[str, str] = {}
         self._servers = [] if server is None else [(server, callers or Callers())]
-        self._wrappers: dict[str, _Wrapper] = {}
+        self._wrappers: dict[str, _MethodWrapper] = {}
 
     def add_server(self, server: grpc.aio.Server, callers: Callers) -> None:
         """Serve the table on another server too. Call this before ``add``."""
@@ -104,7 +104,7 @@ class CallTable:
         """Serve the rows of a service with this servicer. Another call may add further rows of the
         same service."""
         wrappers = {
-            name: _Wrapper(self, service, row, servicer, counters)
+            name: _MethodWrapper(self, service, row, servicer, counters)
             for name, row in service.rows.items()
         }
         self._wrappers |= {service.path(name): wrapper for name, wrapper in wrappers.items()}
@@ -159,7 +159,7 @@ class CallTable:
         return path in self._wrappers and await self._wrappers[path].logs_in(caller, context)
 
 
-class _Wrapper:
+class _MethodWrapper:
     """Serves the calls of one row."""
 
     def __init__(

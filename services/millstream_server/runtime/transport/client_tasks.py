@@ -18,7 +18,9 @@ def start_client_task(share: Share, work: Coroutine[Any, Any, _Result]) -> async
     """Run a new request of a client as a task."""
     context = copy_context()
     context.run(_share.set, share)
-    return asyncio.get_running_loop().create_task(_Metered(share, work, new=True), context=context)
+    return asyncio.get_running_loop().create_task(
+        _MeteredCoroutine(share, work, new=True), context=context
+    )
 
 
 def current_share() -> Share | None:
@@ -31,7 +33,7 @@ def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
     new task is an ordinary one."""
     share = _share.get()
     return asyncio.get_running_loop().create_task(
-        work if share is None else _Metered(share, work, new=False)
+        work if share is None else _MeteredCoroutine(share, work, new=False)
     )
 
 
@@ -96,7 +98,7 @@ class _Turn:
         return False
 
 
-class _Metered(Coroutine[Any, Any, _Result]):
+class _MeteredCoroutine(Coroutine[Any, Any, _Result]):
     """Runs a step of a coroutine if the budget allows it, and otherwise waits for a turn first.
 
     A task that is cancelled, usually because its client has disconnected, keeps no traceback.

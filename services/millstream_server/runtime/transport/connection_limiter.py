@@ -13,7 +13,7 @@ _PROTECTED_S = 2.0
 _POLL_S = 0.01
 
 
-class _Entry(NamedTuple):
+class _CountedConnection(NamedTuple):
     since_s: float
     peer: str
     drop: Callable[[], object]
@@ -28,7 +28,7 @@ class ConnectionLimiter:
         self.count_max = _PLAINTEXT_MAX
         self._on_refused = on_refused
         # Oldest first.
-        self._entries: dict[Hashable, _Entry] = {}
+        self._entries: dict[Hashable, _CountedConnection] = {}
 
     def allow_for_tls(self) -> None:
         """Lower the limit, because the buffers of TLS make each connection much larger."""
@@ -41,7 +41,7 @@ class ConnectionLimiter:
 
     def add(self, key: Hashable, peer: str, drop: Callable[[], object]) -> None:
         """Count a connection, which ``drop`` closes immediately."""
-        self._entries[key] = _Entry(asyncio.get_running_loop().time(), peer, drop)
+        self._entries[key] = _CountedConnection(asyncio.get_running_loop().time(), peer, drop)
 
     def remove(self, key: Hashable) -> None:
         """Stop counting a connection, if it is still counted."""

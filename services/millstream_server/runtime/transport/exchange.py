@@ -10,7 +10,7 @@ from msgspec import Struct
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.transport.pending_logins import Anonymous, PendingLogins
+from millstream_server.runtime.transport.pending_logins import AnonymousRequest, PendingLogins
 from millstream_server.runtime.transport.server_call import FindHandler
 from millstream_server.runtime.transport.time_budget import Share
 
@@ -25,7 +25,7 @@ class Request(Struct, frozen=True):
     peer: str
     auth_context: Mapping[str, Iterable[bytes]]
     # Set if the server requires a login, and the connection has not logged in.
-    anonymous: Anonymous | None = None
+    anonymous: AnonymousRequest | None = None
 
     def bytes_max(self, limits: Limits) -> int:
         """Return the size limit of the body, or 0 if the body is discarded."""
@@ -34,7 +34,7 @@ class Request(Struct, frozen=True):
         return limits.request_bytes_max(self.path.decode("latin-1"))
 
 
-class Exchange(Protocol):
+class HttpExchange(Protocol):
     """The body of one request, and its response, over HTTP/1.1 or HTTP/2. Data for a client that
     has disconnected is dropped."""
 
@@ -55,10 +55,10 @@ class Exchange(Protocol):
 
 
 #: Handles one request, in a task that is cancelled when the client disconnects.
-HttpHandler = Callable[[Request, Exchange], Coroutine[Any, Any, None]]
+HttpHandler = Callable[[Request, HttpExchange], Coroutine[Any, Any, None]]
 
 
-class Accepted(asyncio.BufferedProtocol):
+class AcceptedConnection(asyncio.BufferedProtocol):
     """The interface that a server needs from an accepted connection."""
 
     _peer = ""
@@ -84,7 +84,9 @@ class Accepted(asyncio.BufferedProtocol):
 class Web(Protocol):
     """Handles every request that is not gRPC."""
 
-    async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
+    async def answer(
+        self, find_handler: FindHandler, request: Request, exchange: HttpExchange
+    ) -> None:
         """Serve one HTTP request. ``find_handler`` looks up the server's gRPC handlers."""
 
     def http1_connection(
@@ -93,9 +95,9 @@ class Web(Protocol):
         held: HeldBytes,
         share: Share,
         answer: HttpHandler,
-        on_lost: Callable[[Accepted], None],
+        on_lost: Callable[[AcceptedConnection], None],
         pending_logins: PendingLogins | None,
-    ) -> Accepted:
+    ) -> AcceptedConnection:
         """Create the server side of an HTTP/1.1 connection. ``pending_logins`` is None unless
         the server requires a login."""
 

@@ -14,7 +14,7 @@ from millstream_server.runtime.transport.time_budget import Share
 
 
 class Http2Exchange:
-    """Implements ``Exchange``. The request body is treated as the only message of its stream, so
+    """Implements ``HttpExchange``. The request body counts as the only message of its stream, so
     the usual flow control applies to it."""
 
     def __init__(

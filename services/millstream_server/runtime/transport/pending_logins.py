@@ -40,7 +40,7 @@ CLOSED = _Closed()
 
 
 @dataclass(frozen=True, slots=True)
-class Anonymous:
+class AnonymousRequest:
     """How to serve a request that has not logged its connection in."""
 
     #: These replace the path and the headers of the request, which may be large.
@@ -58,7 +58,7 @@ class Anonymous:
 
 #: Verifies the credentials of a request, given its HTTP method, path, headers and peer. Returns
 #: None if they are valid.
-Screen = Callable[[bytes, bytes, Fields, str], Awaitable[Anonymous | None]]
+Screen = Callable[[bytes, bytes, Fields, str], Awaitable[AnonymousRequest | None]]
 
 
 class Closable(Protocol):
@@ -100,7 +100,7 @@ class PendingLogin:
         self._loop = asyncio.get_running_loop()
         self._timer = self._loop.call_later(_LIFETIME_S, self._expire)
 
-    async def screen(self, method: bytes, path: bytes, fields: Fields) -> Anonymous | None:
+    async def screen(self, method: bytes, path: bytes, fields: Fields) -> AnonymousRequest | None:
         """Return how to serve a request without a login, or None if the request logs the connection
         in. The connection is then no longer counted."""
         anonymous = await self._pending_logins.screen(method, path, fields, self.peer)

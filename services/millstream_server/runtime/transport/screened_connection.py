@@ -13,7 +13,7 @@ from millstream_server.runtime.transport.client_tasks import start_client_task
 from millstream_server.runtime.transport.pending_logins import (
     CLOSED,
     STALLED,
-    Anonymous,
+    AnonymousRequest,
     PendingLogin,
     PendingLogins,
 )
@@ -88,7 +88,11 @@ class ScreenedConnection(ServerConnection):
         return self._parse(view, 1)
 
     def _accept(
-        self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
+        self,
+        stream_id: int,
+        fields: Fields,
+        end_stream: bool,
+        anonymous: AnonymousRequest | None = None,
     ) -> None:
         if self._pending_login is None or anonymous is not None:
             super()._accept(stream_id, fields, end_stream, anonymous)
@@ -127,7 +131,7 @@ class ScreenedConnection(ServerConnection):
             await self._respond_at_once(stream_id, anonymous, end_stream)
 
     async def _respond_at_once(
-        self, stream_id: int, anonymous: Anonymous, end_stream: bool
+        self, stream_id: int, anonymous: AnonymousRequest, end_stream: bool
     ) -> None:
         """Serve a request beyond the limit on streams without waiting for its body. Its client may
         not know the limit yet, and must still learn that its credentials are wrong."""

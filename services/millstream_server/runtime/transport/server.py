@@ -13,7 +13,7 @@ from millstream.transport.serial_thread import SerialThread
 from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
-from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Web
+from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Web
 from millstream_server.runtime.transport.listener import Listener, TlsContext
 from millstream_server.runtime.transport.peers import identity_of
 from millstream_server.runtime.transport.pending_logins import PendingLogins, Screen
@@ -71,9 +71,9 @@ class Server(grpc.aio.Server):
         self._decompression_thread = SerialThread("grpc-decompression")
         self._pending_logins: PendingLogins | None = None
         self._expires: CertificateFilter = lambda names: False
-        self._expiries: dict[Accepted, CertificateExpiry] = {}
+        self._expiries: dict[AcceptedConnection, CertificateExpiry] = {}
         self._listeners: list[Listener] = []
-        self._connections: dict[Accepted, None] = {}
+        self._connections: dict[AcceptedConnection, None] = {}
         # Set whenever a connection ends.
         self._connection_closed = asyncio.Event()
         self._stopped = asyncio.Event()
@@ -124,7 +124,7 @@ class Server(grpc.aio.Server):
         for listener in self._listeners:
             listener.start(self._new_connection, self._lost, limiter)
 
-    def _new_connection(self) -> Accepted:
+    def _new_connection(self) -> AcceptedConnection:
         if self._web is None:
             return self._http2(None)
         handler = partial(self._web.answer, self._find_handler)
@@ -133,7 +133,7 @@ class Server(grpc.aio.Server):
             VersionDetector(http1, http2, self._opened, self._lost, self._pending_logins)
         )
 
-    def _opened(self, connection: Accepted, transport: asyncio.Transport) -> None:
+    def _opened(self, connection: AcceptedConnection, transport: asyncio.Transport) -> None:
         def shut_down() -> None:
             self._on_refused(connection.peer, EXPIRED)
             connection.shut_down()
@@ -148,7 +148,7 @@ class Server(grpc.aio.Server):
             self._expiries[connection] = CertificateExpiry(certificate, shut_down, close)
             self._expiries[connection].start()
 
-    def _http1(self, web: Web, handler: HttpHandler) -> Accepted:
+    def _http1(self, web: Web, handler: HttpHandler) -> AcceptedConnection:
         share = self._budget.new_share()
         return self._track(
             web.http1_connection(
@@ -156,7 +156,7 @@ class Server(grpc.aio.Server):
             )
         )
 
-    def _http2(self, handler: HttpHandler | None) -> Accepted:
+    def _http2(self, handler: HttpHandler | None) -> AcceptedConnection:
         pending_logins = self._pending_logins
         create = (
             ServerConnection
@@ -178,11 +178,11 @@ class Server(grpc.aio.Server):
         )
         return self._track(connection)
 
-    def _track(self, connection: Accepted) -> Accepted:
+    def _track(self, connection: AcceptedConnection) -> AcceptedConnection:
         self._connections[connection] = None
         return connection
 
-    def _lost(self, connection: Accepted) -> None:
+    def _lost(self, connection: AcceptedConnection) -> None:
         self._connections.pop(connection, None)
         if (expiry := self._expiries.pop(connection, None)) is not None:
             expiry.cancel()

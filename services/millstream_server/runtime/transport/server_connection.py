@@ -37,11 +37,11 @@ from millstream.transport.messages import FirstMessageReader, MessageReader
 from millstream.transport.serial_thread import SerialThread
 from millstream.transport.stream import Stream
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Request
 from millstream_server.runtime.transport.forwarding import CLIENT
 from millstream_server.runtime.transport.http2_exchange import Http2Exchange
 from millstream_server.runtime.transport.peers import address_of, identity_of
-from millstream_server.runtime.transport.pending_logins import Anonymous
+from millstream_server.runtime.transport.pending_logins import AnonymousRequest
 from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES, ReadScheduler
 from millstream_server.runtime.transport.server_call import (
     FindHandler,
@@ -79,7 +79,7 @@ _PREFACE_BYTES = len(PREFACE)
 OnFailed = Callable[[str, str, grpc.StatusCode, str], None]
 
 
-class ServerConnection(Connection, Accepted):
+class ServerConnection(Connection, AcceptedConnection):
     """Accepts each stream as a call, and shuts down gracefully with GOAWAY."""
 
     def __init__(
@@ -226,7 +226,11 @@ class ServerConnection(Connection, Accepted):
         self._accept(stream_id, fields, end_stream)
 
     def _accept(
-        self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
+        self,
+        stream_id: int,
+        fields: Fields,
+        end_stream: bool,
+        anonymous: AnonymousRequest | None = None,
     ) -> None:
         found = checked_fields(stream_id, fields)
         path, content_type = found[b":path"], found.get(b"content-type", b"")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Iterable
 from typing import cast
 
-from millstream_server.runtime.transport.exchange import Accepted
+from millstream_server.runtime.transport.exchange import AcceptedConnection
 from millstream_server.runtime.transport.pending_logins import PendingLogin, PendingLogins
 
 _FIRST_BYTES_S = 10.0
@@ -16,15 +16,15 @@ _HTTP1 = re.compile(rb"[A-Z]{3,7} /")
 _UNDECIDED = re.compile(rb"[A-Z]{0,7} ?")
 
 
-class VersionDetector(Accepted):
+class VersionDetector(AcceptedConnection):
     """Hands its transport to an HTTP/1.1 or HTTP/2 connection, and adds no overhead afterwards."""
 
     def __init__(
         self,
-        http1: Callable[[], Accepted],
-        http2: Callable[[], Accepted],
-        on_opened: Callable[[Accepted, asyncio.Transport], None],
-        on_lost: Callable[[Accepted], None],
+        http1: Callable[[], AcceptedConnection],
+        http2: Callable[[], AcceptedConnection],
+        on_opened: Callable[[AcceptedConnection, asyncio.Transport], None],
+        on_lost: Callable[[AcceptedConnection], None],
         pending_logins: PendingLogins | None,
     ) -> None:
         self._http1 = http1
@@ -68,7 +68,7 @@ class VersionDetector(Accepted):
         memoryview(connection.get_buffer(self._size))[: self._size] = first
         connection.buffer_updated(self._size)
 
-    def _hand_over(self, transport: asyncio.BaseTransport, connection: Accepted) -> None:
+    def _hand_over(self, transport: asyncio.BaseTransport, connection: AcceptedConnection) -> None:
         self._end()
         transport.set_protocol(connection)
         connection.connection_made(transport)

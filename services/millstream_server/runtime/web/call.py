@@ -12,9 +12,9 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.transport.exchange import Exchange, Request
+from millstream_server.runtime.transport.exchange import HttpExchange, Request
 from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.statuses import Status
 
 # How long a response waits for a body that is discarded. Some clients report a network error if the
@@ -26,14 +26,14 @@ class WebContext(Struct):
     """One HTTP request on a gRPC port, as the handler of a route receives it."""
 
     request: Request
-    exchange: Exchange
+    exchange: HttpExchange
     #: The headers that the response must include.
     fields: Fields
     find_handler: FindHandler
     body_timeout_s: float
     #: The listener's threads for converting messages, and for decompressing bodies.
-    converter: Converter
-    decompressor: Converter
+    converter: ThreadedConverter
+    decompressor: ThreadedConverter
 
 
 class Translation(Protocol):
@@ -99,7 +99,7 @@ class WebCall:
         self._context.exchange.on_abandoned = call.abandon
         await call.run(find_handler)
 
-    async def _read(self, exchange: Exchange) -> bytes:
+    async def _read(self, exchange: HttpExchange) -> bytes:
         if (anonymous := self._request.anonymous) is not None and not anonymous.bytes_max:
             with suppress(TimeoutError):
                 await exchange.body(_DISCARD_S)

@@ -16,7 +16,7 @@ _CLASS_BOUNDS_BYTES = (512 * 1024, 6 * 1024 * 1024)
 _Result = TypeVar("_Result")
 
 
-class Converter:
+class ThreadedConverter:
     """Has a thread and a queue for each class of sizes, so that a message is neither delayed nor
     rejected because of a much larger one."""
 

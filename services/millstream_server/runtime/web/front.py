@@ -15,18 +15,23 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.rpc.rows import is_public
-from millstream_server.runtime.transport.exchange import Accepted, Exchange, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import (
+    AcceptedConnection,
+    HttpExchange,
+    HttpHandler,
+    Request,
+)
 from millstream_server.runtime.transport.pending_logins import PendingLogins
 from millstream_server.runtime.transport.server_call import FindHandler
 from millstream_server.runtime.transport.time_budget import Share
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.console import Console, authority_of
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
 from millstream_server.runtime.web.protocols import WebProtocol
-from millstream_server.runtime.web.response import JSON, Response, respond_text, respond_whole
+from millstream_server.runtime.web.response import JSON, RpcResponse, respond_text, respond_whole
 from millstream_server.runtime.web.routes import HttpError, Route, RouteTable, any_request, path_of
 from millstream_server.runtime.web.statuses import Status
 
@@ -51,8 +56,8 @@ class RpcTranslation:
         self,
         method: MethodDescriptor,
         protocol: WebProtocol,
-        response: Response,
-        converter: Converter,
+        response: RpcResponse,
+        converter: ThreadedConverter,
     ) -> None:
         self._method = method
         self._protocol = protocol
@@ -106,10 +111,10 @@ class WebFront:
         self._console = console
         self._on_refused = on_refused
         self._timeout_s = timeout_s
-        self._converter = Converter()
+        self._converter = ThreadedConverter()
         # A thread of its own, so that compressed Protobuf does not wait for the conversion of JSON.
         # It is only one, because a small body may expand to the largest size.
-        self._decompressor = Converter(class_bounds_bytes=())
+        self._decompressor = ThreadedConverter(class_bounds_bytes=())
         is_page = _is_page_load if console is None else any_request
         page = _explain_no_console if console is None else partial(console.serve, on_refused)
         self._routes = RouteTable(
@@ -131,15 +136,17 @@ class WebFront:
         held: HeldBytes,
         share: Share,
         answer: HttpHandler,
-        on_lost: Callable[[Accepted], None],
+        on_lost: Callable[[AcceptedConnection], None],
         pending_logins: PendingLogins | None,
-    ) -> Accepted:
+    ) -> AcceptedConnection:
         """Create the server side of an HTTP/1.1 connection."""
         return Http1Connection(
             limits, held, share, self._timeout_s, answer, on_lost, self._on_refused, pending_logins
         )
 
-    async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
+    async def answer(
+        self, find_handler: FindHandler, request: Request, exchange: HttpExchange
+    ) -> None:
         """Check a request's origin and headers, and run the handler of its route."""
         route = self._routes.find(request)
         context = WebContext(
@@ -212,7 +219,7 @@ async def _call(context: WebContext) -> None:
     protocol = WebProtocol.of(dict(request.fields), bytes_max)
     if protocol is None:
         raise HttpError(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
-    response = Response(context.exchange, protocol, context.fields)
+    response = RpcResponse(context.exchange, protocol, context.fields)
     try:
         method = _method_at(request.path.decode("latin-1"))
     except ServiceError as error:

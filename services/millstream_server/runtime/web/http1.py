@@ -19,7 +19,7 @@ from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
 from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
 from millstream_server.runtime.transport.client_tasks import start_client_task
-from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Request
 from millstream_server.runtime.transport.peers import address_of, identity_of
 from millstream_server.runtime.transport.pending_logins import (
     CLOSED,
@@ -29,7 +29,7 @@ from millstream_server.runtime.transport.pending_logins import (
 )
 from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES
 from millstream_server.runtime.transport.time_budget import Share
-from millstream_server.runtime.web.http1_requests import Head, Mark, RequestParser
+from millstream_server.runtime.web.http1_requests import RequestHead, RequestMark, RequestParser
 from millstream_server.runtime.web.http1_responses import CONTINUE, ResponseEncoder
 
 _KEEPALIVE_PROBES = 3
@@ -48,8 +48,8 @@ class Upgrade(Protocol):
         """Close the connection in an orderly way."""
 
 
-class Http1Connection(Accepted):
-    """Also the ``Exchange`` of its current request."""
+class Http1Connection(AcceptedConnection):
+    """Also the ``HttpExchange`` of its current request."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Http1Connection(Accepted):
         share: Share,
         idle_timeout_s: float,
         handler: HttpHandler,
-        on_lost: Callable[[Accepted], None],
+        on_lost: Callable[[AcceptedConnection], None],
         on_refused: Callable[[str, str], None],
         pending_logins: PendingLogins | None,
     ) -> None:
@@ -164,11 +164,11 @@ class Http1Connection(Accepted):
                 return
             if event is None:
                 return
-            if type(event) is Head:
+            if type(event) is RequestHead:
                 self._begin(event)
             elif type(event) is bytes:
                 self._hold(event)
-            elif event is Mark.END_OF_BODY:
+            elif event is RequestMark.END_OF_BODY:
                 self._arrived.set()
             else:
                 # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
@@ -189,7 +189,7 @@ class Http1Connection(Accepted):
             self._transport.resume_reading()
             self._parse()
 
-    def _begin(self, head: Head) -> None:
+    def _begin(self, head: RequestHead) -> None:
         self._method, self._version, fields = head.method, head.version, head.fields
         if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
             # A proxy might disagree about where the body ends (RFC 9112, section 6.1).
@@ -277,7 +277,7 @@ class Http1Connection(Accepted):
         else:
             self.close()
 
-    # ``Exchange``
+    # ``HttpExchange``
 
     async def body(self, timeout_s: float) -> bytes:
         """Wait for the whole body, after sending 100 Continue if the client expects it. Raises

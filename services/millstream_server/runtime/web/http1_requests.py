@@ -22,7 +22,7 @@ _CACHED_BYTES_MAX = 4096
 _CACHED_FIELDS_MAX = 32
 
 
-class Head(Struct, gc=False):
+class RequestHead(Struct, gc=False):
     """The request line and the headers, whose names are in lower case."""
 
     method: bytes
@@ -31,7 +31,7 @@ class Head(Struct, gc=False):
     fields: Fields
 
 
-class Mark(enum.Enum):
+class RequestMark(enum.Enum):
     """The events that have no data."""
 
     END_OF_BODY = enum.auto()
@@ -42,7 +42,7 @@ class Mark(enum.Enum):
 class _CachedHead(Struct, gc=False):
     """A parsed head, and its bytes around the value of content-length."""
 
-    head: Head
+    head: RequestHead
     length_index: int
     before: bytes
     after: bytes
@@ -82,20 +82,20 @@ class RequestParser:
         elif data:  # h11 takes empty input for the end of the connection
             self._h11.receive_data(data)
 
-    def next_event(self) -> Head | bytes | Mark | None:
+    def next_event(self) -> RequestHead | bytes | RequestMark | None:
         """Return the next event, or None if it needs more input. Raises h11.RemoteProtocolError."""
         if self._h11 is not None:
             return self._event_of(self._h11)
         data, left = self._input, self._left_bytes
         if left == 0 and self.is_in_body:
             self.is_in_body = False
-            return Mark.END_OF_BODY
+            return RequestMark.END_OF_BODY
         if not data:
             return None
         if left is None:
             return self._repeated_head(data) or self._new_head(data)
         if not left:
-            return Mark.EXCESS
+            return RequestMark.EXCESS
         part, self._input = data[:left], data[left:]
         self._left_bytes = left - len(part)
         return part
@@ -106,7 +106,7 @@ class RequestParser:
             self._input = self._h11.trailing_data[0]
         self._h11 = self._left_bytes = None
 
-    def _repeated_head(self, data: bytes) -> Head | None:
+    def _repeated_head(self, data: bytes) -> RequestHead | None:
         cached = self._cached
         if cached is None or not data.startswith(cached.before):
             return None
@@ -117,31 +117,31 @@ class RequestParser:
         fields[cached.length_index] = _LENGTH, digits[0]
         self._input = data[digits.end() + len(cached.after) :]
         self._left_bytes, self.is_in_body = int(digits[0]), True
-        return Head(head.method, head.target, head.version, fields)
+        return RequestHead(head.method, head.target, head.version, fields)
 
-    def _new_head(self, data: bytes) -> Head | bytes | Mark | None:
+    def _new_head(self, data: bytes) -> RequestHead | bytes | RequestMark | None:
         self._h11 = parser = h11.Connection(h11.SERVER, HEADER_LIST_BYTES_MAX)
         self._input, self._cached = b"", None
         parser.receive_data(data)
-        if type(event := self._event_of(parser)) is Head:
+        if type(event := self._event_of(parser)) is RequestHead:
             self._cached = _cacheable(event, data[: len(data) - len(parser.trailing_data[0])])
         return event
 
-    def _event_of(self, parser: h11.Connection) -> Head | bytes | Mark | None:
+    def _event_of(self, parser: h11.Connection) -> RequestHead | bytes | RequestMark | None:
         self.is_in_body = False  # also if h11 raises an error
         event = parser.next_event()
         self.is_in_body = parser.their_state is h11.SEND_BODY
         if type(event) is h11.Request:
             fields = list(event.headers)
-            return Head(event.method, event.target, event.http_version, fields)
+            return RequestHead(event.method, event.target, event.http_version, fields)
         if type(event) is h11.Data:
             return bytes(event.data)
         if type(event) is h11.EndOfMessage:
-            return Mark.END_OF_BODY
-        return Mark.EXCESS if event is h11.PAUSED else None
+            return RequestMark.END_OF_BODY
+        return RequestMark.EXCESS if event is h11.PAUSED else None
 
 
-def _cacheable(head: Head, text: bytes) -> _CachedHead | None:
+def _cacheable(head: RequestHead, text: bytes) -> _CachedHead | None:
     if head.method != b"POST" or len(text) > _CACHED_BYTES_MAX:
         return None
     names, lowered = [name for name, _ in head.fields], text.lower()
@@ -150,5 +150,5 @@ def _cacheable(head: Head, text: bytes) -> _CachedHead | None:
     # h11 merges repeated lengths, so they are counted in the text.
     if lowered.count(_LENGTH) != 1 or not (line := _LENGTH_LINE.search(lowered)):
         return None
-    copy = Head(head.method, head.target, head.version, head.fields[:])
+    copy = RequestHead(head.method, head.target, head.version, head.fields[:])
     return _CachedHead(copy, names.index(_LENGTH), text[: line.start(1)], text[line.end(1) :])

@@ -6,7 +6,7 @@ from http import HTTPStatus
 import grpc
 
 from millstream.transport.header_fields import Fields
-from millstream_server.runtime.transport.exchange import Exchange, Request
+from millstream_server.runtime.transport.exchange import HttpExchange, Request
 from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
 
@@ -16,7 +16,7 @@ _UNBUFFERED = (b"x-accel-buffering", b"no")
 
 
 def respond_whole(
-    exchange: Exchange, status: int, fields: Fields, content_type: bytes, body: bytes
+    exchange: HttpExchange, status: int, fields: Fields, content_type: bytes, body: bytes
 ) -> None:
     """Send a response whose length is known."""
     length = b"%d" % len(body)
@@ -30,7 +30,7 @@ def respond_whole(
 
 
 def respond_text(
-    request: Request, exchange: Exchange, status: int, fields: Fields, sentence: str
+    request: Request, exchange: HttpExchange, status: int, fields: Fields, sentence: str
 ) -> None:
     """Send a sentence for a person to read in a browser."""
     body = f"{sentence}\n".encode()
@@ -42,11 +42,11 @@ def respond_text(
     exchange.end(b"" if request.method == b"HEAD" else body)
 
 
-class Response:
+class RpcResponse:
     """Sends each envelope immediately. A unary Connect call has its status in the headers, so its
     message is held until the status is known."""
 
-    def __init__(self, exchange: Exchange, protocol: WebProtocol, fields: Fields) -> None:
+    def __init__(self, exchange: HttpExchange, protocol: WebProtocol, fields: Fields) -> None:
         self._exchange = exchange
         self._protocol = protocol
         self._fields = fields

@@ -14,8 +14,8 @@ from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
 from millstream_server.security.authentication.login_limiter import (
     LIMITED,
-    Attempt,
-    Kind,
+    CredentialKind,
+    LoginAttempt,
     LoginLimiter,
     limited,
 )
@@ -124,18 +124,18 @@ class Authenticator:
         if hmac.compare_digest(secret_hash, self._config.admin_token_hash):
             if caller.host not in self._admin_hosts:
                 # While wrong guesses are rejected, a correct guess must be rejected too.
-                self._check_rate(caller, Attempt(_kind_of(secret), caller.host))
+                self._check_rate(caller, LoginAttempt(_kind_of(secret), caller.host))
                 self._admin_hosts.add(caller.host)
             return Login(ADMIN_NAME, "token")
         if is_jwt(secret):
             return await self._with_jwt(caller, secret, secret_hash)
         token_id = token_id_of(secret) or ""
         if token_id and token_id not in self._plane.image.security.tokens:
-            self._check_rate(caller, Attempt(Kind.API_TOKEN, caller.host), token_id)
+            self._check_rate(caller, LoginAttempt(CredentialKind.API_TOKEN, caller.host), token_id)
             await self._images.confirm()  # it may have just been issued through another node
         token = self._plane.image.security.tokens.get(token_id)
         if token is None or not hmac.compare_digest(secret_hash, token.secret_hash):
-            attempt = Attempt(_kind_of(secret), caller.host, fingerprint=secret_hash)
+            attempt = LoginAttempt(_kind_of(secret), caller.host, fingerprint=secret_hash)
             self._check_rate(caller, attempt, token_id)
             self._limiter.failed(attempt)
             raise self.failure(caller, "token", "", "the token is unknown or was revoked", token_id)
@@ -144,15 +144,15 @@ class Authenticator:
             raise self.failure(caller, "token", token.user, problem, token_id)
         return login
 
-    def _check_rate(self, caller: Caller, attempt: Attempt, token_id: str = "") -> None:
+    def _check_rate(self, caller: Caller, attempt: LoginAttempt, token_id: str = "") -> None:
         if not self._limiter.allows(attempt):
-            method = "jwt" if attempt.kind is Kind.JWT else "token"
+            method = "jwt" if attempt.kind is CredentialKind.JWT else "token"
             self._audit.login_failed(caller, method, "", LIMITED, token_id)
             raise limited()
 
     async def _with_jwt(self, caller: Caller, token: str, token_hash: bytes) -> Login:
         if self._jwts is None:
-            attempt = Attempt(Kind.JWT, caller.host, fingerprint=token_hash)
+            attempt = LoginAttempt(CredentialKind.JWT, caller.host, fingerprint=token_hash)
             self._check_rate(caller, attempt)
             self._limiter.failed(attempt)
             reason = "this node accepts no JWTs, because it has no jwt.jwks.url or jwt.jwks.file"
@@ -167,7 +167,7 @@ class Authenticator:
 
     async def _verified(self, caller: Caller, jwts: "JwtLogins", token: str) -> Login:
         """Verify a JWT. This costs CPU time, so it counts as a failure unless it gives a login."""
-        attempt = Attempt(Kind.JWT, caller.host)
+        attempt = LoginAttempt(CredentialKind.JWT, caller.host)
         self._check_rate(caller, attempt)
         try:
             login = await jwts.verify(token)
@@ -204,10 +204,10 @@ class Authenticator:
         return ServiceError(Reason.UNAUTHENTICATED, reason)
 
 
-def _kind_of(token: str) -> Kind:
+def _kind_of(token: str) -> CredentialKind:
     if is_jwt(token):
-        return Kind.JWT
-    return Kind.API_TOKEN if token_id_of(token) else Kind.OTHER_TOKEN
+        return CredentialKind.JWT
+    return CredentialKind.API_TOKEN if token_id_of(token) else CredentialKind.OTHER_TOKEN
 
 
 def parse_authorization(header: str) -> tuple[str | None, str]:

@@ -16,7 +16,7 @@ _ENTRIES_MAX = 30_000
 LIMITED = "too many logins have failed for this address or user; try again later"
 
 
-class Kind(Enum):
+class CredentialKind(Enum):
     """The kind of credential in a login."""
 
     PASSWORD = auto()
@@ -28,10 +28,10 @@ class Kind(Enum):
     NODE_PROOF = auto()
 
 
-class Attempt(NamedTuple):
+class LoginAttempt(NamedTuple):
     """One attempt to log in."""
 
-    kind: Kind
+    kind: CredentialKind
     host: str
     #: The user that the client claims to be. Only passwords have one.
     user: str | None = None
@@ -60,7 +60,7 @@ class LoginLimiter:
         self._verified: dict[int, int] = {}
         self._counted: dict[int, int] = {}
 
-    def allows(self, attempt: Attempt) -> bool:
+    def allows(self, attempt: LoginAttempt) -> bool:
         """Return True if the client may learn whether its credentials are correct.
 
         A user who has logged in from a host is exempt there from the limits that others share. A
@@ -78,17 +78,17 @@ class LoginLimiter:
         self._verified.pop(hash(attempt.address), None)
         return False
 
-    def debt_ms(self, attempt: Attempt) -> int:
+    def debt_ms(self, attempt: LoginAttempt) -> int:
         """Return the time until the earlier failures of this kind, host and user have expired."""
         return self._debt_ms(_buckets(attempt)[0])
 
-    def succeeded(self, attempt: Attempt) -> None:
+    def succeeded(self, attempt: LoginAttempt) -> None:
         """Record a password login. It refills no bucket, or a busy client would help a guesser."""
         _put(self._known, hash((attempt.host, attempt.user)), 0)
         if attempt.fingerprint is not None:
             _put(self._verified, hash(attempt.address), hash(attempt))
 
-    def failed(self, attempt: Attempt) -> None:
+    def failed(self, attempt: LoginAttempt) -> None:
         """Record a failure."""
         if attempt.fingerprint is not None:
             guess = hash((attempt.host, attempt.user, attempt.fingerprint))
@@ -109,11 +109,13 @@ def limited() -> ServiceError:
     return ServiceError(Reason.UNAVAILABLE, LIMITED, indeterminate=False)
 
 
-def _buckets(attempt: Attempt) -> list[_Bucket]:
+def _buckets(attempt: LoginAttempt) -> list[_Bucket]:
     """Return the buckets that an attempt counts against. The first is its own."""
     kind, host, user, _, _ = attempt
     own = hash((kind, host, user))
-    if kind is Kind.JWT:  # a signature cannot be guessed, so this limit only protects the CPU
+    if (
+        kind is CredentialKind.JWT
+    ):  # a signature cannot be guessed, so this limit only protects the CPU
         return [_Bucket(own, 100, 100)]
     if user is None:
         return [_Bucket(own, 10, 1000)]

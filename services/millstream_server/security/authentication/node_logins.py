@@ -3,8 +3,8 @@
 from millstream_server.runtime.network.node_secret import NodeSecret
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.login_limiter import (
-    Attempt,
-    Kind,
+    CredentialKind,
+    LoginAttempt,
     LoginLimiter,
     limited,
 )
@@ -25,7 +25,7 @@ class NodeLogins:
         the host has sent too many wrong proofs, unless this proof was verified for it before."""
         if (node_id := self._verified.get((host, proof))) is not None:
             return node_id
-        attempt = Attempt(Kind.NODE_PROOF, host, fingerprint=hash_of(proof))
+        attempt = LoginAttempt(CredentialKind.NODE_PROOF, host, fingerprint=hash_of(proof))
         if not self._limiter.allows(attempt):
             raise limited()
         if (node_id := self._secret.node_id(proof)) is None:

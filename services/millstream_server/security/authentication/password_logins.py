@@ -13,8 +13,8 @@ from millstream_server.security.audit import SecurityAudit
 from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.login_limiter import (
     LIMITED,
-    Attempt,
-    Kind,
+    CredentialKind,
+    LoginAttempt,
     LoginLimiter,
     limited,
 )
@@ -53,12 +53,14 @@ class PasswordLogins:
         self._audit = audit
         self._decoy_key = decoy_key
         self._passwords = Passwords()
-        self._confirmed: set[Attempt] = set()
+        self._confirmed: set[LoginAttempt] = set()
 
     async def with_password(self, caller: Caller, user: str, password: str) -> Login:
         """Verify a password. The connection must already be known to be private."""
         fingerprint = self._passwords.fingerprint(password)
-        attempt = Attempt(Kind.PASSWORD, caller.host, user, fingerprint, caller.address)
+        attempt = LoginAttempt(
+            CredentialKind.PASSWORD, caller.host, user, fingerprint, caller.address
+        )
         self._check_rate(caller, attempt)
         tried = self._credential(user)
         if await self._passwords.matches(tried.mechanism, tried.stored, password):
@@ -76,7 +78,7 @@ class PasswordLogins:
         self, caller: Caller, user: str, mechanism: scram.Mechanism
     ) -> UserCredential:
         """Begin a SCRAM exchange, which must finish with ``scram_login``."""
-        self._check_rate(caller, Attempt(Kind.SCRAM, caller.host, user))
+        self._check_rate(caller, LoginAttempt(CredentialKind.SCRAM, caller.host, user))
         await self._images.catch_up()
         return self._credential(user, mechanism)
 
@@ -88,7 +90,7 @@ class PasswordLogins:
         A wrong proof does not show whether the password was tried before, so each one counts. To
         keep a client with an old password from using up the limit of its host, repeated failures
         are delayed."""
-        attempt = Attempt(Kind.SCRAM, caller.host, credential.user)
+        attempt = LoginAttempt(CredentialKind.SCRAM, caller.host, credential.user)
         if is_proved:
             return self._succeeded(caller, attempt, credential)
         delay_ms = min(self._limiter.debt_ms(attempt), _DELAY_MS_MAX)
@@ -96,7 +98,9 @@ class PasswordLogins:
         await asyncio.sleep(delay_ms / 1000)
         raise error
 
-    def _succeeded(self, caller: Caller, attempt: Attempt, credential: UserCredential) -> Login:
+    def _succeeded(
+        self, caller: Caller, attempt: LoginAttempt, credential: UserCredential
+    ) -> Login:
         """Return the login. The rate is checked again, so concurrent guesses gain nothing."""
         self._check_rate(caller, attempt)
         login = Login(credential.user, "password", credential=credential)
@@ -108,7 +112,7 @@ class PasswordLogins:
         self._limiter.succeeded(attempt)
         return login
 
-    def _failed(self, caller: Caller, attempt: Attempt) -> ServiceError:
+    def _failed(self, caller: Caller, attempt: LoginAttempt) -> ServiceError:
         """Record a wrong password or proof, and return its error. While the client is limited, this
         raises the same error as for a correct password."""
         self._check_rate(caller, attempt)
@@ -132,7 +136,7 @@ class PasswordLogins:
             (login.user, mechanism) in credentials for mechanism in scram.HASH_NAMES
         )
 
-    def _check_rate(self, caller: Caller, attempt: Attempt) -> None:
+    def _check_rate(self, caller: Caller, attempt: LoginAttempt) -> None:
         if not self._limiter.allows(attempt):
             self._audit.login_failed(caller, "password", attempt.user or "", LIMITED)
             raise limited()

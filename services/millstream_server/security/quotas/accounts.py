@@ -23,7 +23,7 @@ from millstream_server.runtime.rpc.account import (
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.security.quotas.accounting import BURST_S, Limits, by_entity, select
 from millstream_server.security.quotas.allowance import ADMISSION_S, ADVICE_S_MAX, Allowance
-from millstream_server.security.quotas.reports import Reports, describe
+from millstream_server.security.quotas.reports import QuotaReports, describe
 
 #: The accounts that are remembered although no open call or connection uses them.
 IDLE_ACCOUNTS_MAX = 4096
@@ -39,7 +39,7 @@ class Accounts:
     def __init__(self, registry: CollectorRegistry) -> None:
         #: False while the cluster has no quotas.
         self.active = False
-        self.reports = Reports(registry)
+        self.reports = QuotaReports(registry)
         self._quotas: Mapping[tuple[QuotaEntity, str], float] = {}
         self._limits: Limits = {}
         self._accounts = WeakValueDictionary[QuotaEntity, ClientAccount]()

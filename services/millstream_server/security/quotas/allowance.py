@@ -6,7 +6,7 @@ from collections.abc import Callable
 from millstream_metadata.security.state import QuotaEntity
 from millstream_server.runtime.rpc.account import BYTES_IN, SEARCH_TIME
 from millstream_server.security.quotas.accounting import TokenBucket
-from millstream_server.security.quotas.reports import Reports
+from millstream_server.security.quotas.reports import QuotaReports
 
 # A shorter wait would wake the event loop for every small request of a throttled client.
 _WAIT_S_MIN = 0.005
@@ -26,7 +26,7 @@ class Allowance:
     ``ADMISSION_S``. Unary calls therefore have a queue of their own, and the two queues take turns.
     """
 
-    def __init__(self, quota: str, owner: QuotaEntity, limit: float, reports: Reports) -> None:
+    def __init__(self, quota: str, owner: QuotaEntity, limit: float, reports: QuotaReports) -> None:
         self.quota = quota
         self.owner = owner
         self.limit = limit

@@ -10,7 +10,7 @@ from millstream_server.security.quotas.accounts import Accounts
 
 
 class CallQuotas:
-    """Implements ``Throttle``."""
+    """Implements ``CallThrottle``."""
 
     def __init__(self, accounts: Accounts) -> None:
         self._accounts = accounts

@@ -16,7 +16,7 @@ _LOG_PERIOD_S = 60.0
 _LINES_MAX = 20
 
 
-class Reports:
+class QuotaReports:
     """Logs each exceeded quota once per period."""
 
     def __init__(self, registry: CollectorRegistry) -> None:

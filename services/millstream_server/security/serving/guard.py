@@ -38,7 +38,7 @@ End = Callable[[ServiceError], None]
 
 
 class Guard:
-    """Implements ``Gate``. One per node, on the event loop."""
+    """Implements ``CallGate``. One per node, on the event loop."""
 
     def __init__(
         self,

@@ -44,7 +44,7 @@ _OFFSETS_MAX = 1 << 32
 Keeps = Callable[[bytes | None, bytes | None, int], bool]
 
 
-class Row(NamedTuple):
+class DecodedRecord(NamedTuple):
     """A decoded record."""
 
     offset: int
@@ -54,13 +54,13 @@ class Row(NamedTuple):
     headers: Sequence[tuple[str, bytes | None]]
 
 
-class _Merged(Struct):
+class _MergedBatch(Struct):
     """A new batch that is being filled."""
 
     # The header from which the new batch takes all fields that are not listed below.
     like: BatchHeader
     next_offset: int
-    rows: list[Row] = field(default_factory=list)
+    rows: list[DecodedRecord] = field(default_factory=list)
     size: int = 0
 
 
@@ -80,7 +80,7 @@ class BatchCompactor:
         self._keeps = keeps
         self._keeps_header = keeps_header
         self._log_append_time = log_append_time
-        self._merged: _Merged | None = None
+        self._merged: _MergedBatch | None = None
 
     def add(self, batch: bytes, header: BatchHeader) -> list[bytes]:
         """Process the next batch, and return the new batches that are complete."""
@@ -119,7 +119,7 @@ class BatchCompactor:
         payload = columnar_payload(merged.rows, like, merged.next_offset)
         return [_build(payload, merged.rows, like, merged.next_offset)]
 
-    def _split(self, header: BatchHeader, rows: Sequence[Row]) -> list[bytes]:
+    def _split(self, header: BatchHeader, rows: Sequence[DecodedRecord]) -> list[bytes]:
         """Split one batch into several. The batch for the last offset keeps the producer id and
         sequence number, so that a new replica knows which sequence number comes next. Kafka
         producers fail permanently if their next batch is rejected."""
@@ -149,7 +149,7 @@ class BatchCompactor:
         offset_count = header.next_offset - like.base_offset
         return header.leader_epoch == like.leader_epoch and offset_count <= _OFFSETS_MAX
 
-    def _merge(self, header: BatchHeader, rows: Sequence[Row]) -> list[bytes]:
+    def _merge(self, header: BatchHeader, rows: Sequence[DecodedRecord]) -> list[bytes]:
         done: list[bytes] = []
         merged = self._merged or self._begin(header, header.base_offset)
         if rows and not merged.rows:  # So far the merged batch covers offsets but has no records.
@@ -173,8 +173,8 @@ class BatchCompactor:
             merged.like = merged.like._replace(append_timestamp_ms=header.append_timestamp_ms)
         return done
 
-    def _begin(self, header: BatchHeader, base_offset: int) -> _Merged:
-        self._merged = _Merged(without_producer(header, base_offset), header.next_offset)
+    def _begin(self, header: BatchHeader, base_offset: int) -> _MergedBatch:
+        self._merged = _MergedBatch(without_producer(header, base_offset), header.next_offset)
         return self._merged
 
 
@@ -197,7 +197,7 @@ def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders)
     return size
 
 
-def _with_only(header: BatchHeader, rows: Sequence[Row]) -> bytes | None:
+def _with_only(header: BatchHeader, rows: Sequence[DecodedRecord]) -> bytes | None:
     """Rebuild a batch with only these records, or return None if consumers would reject the result.
     The batch can grow, because offsets with gaps must be stored explicitly, and the timestamps in a
     Kafka batch can be far apart."""
@@ -235,12 +235,12 @@ def without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
     )
 
 
-def rows_of(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[Row]:
+def rows_of(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[DecodedRecord]:
     """Decode the records that are kept. Raises ValueError."""
     columns = columns_of(uncompressed(batch, header), header, NAMES_KEPT)
     base, base_ms = header.base_offset, header.base_timestamp_ms
     return [
-        Row(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
+        DecodedRecord(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
         for offset_delta, time_delta_ms, key, value, headers in zip(
             columns.offset_deltas or range(header.record_count),
             columns.timestamp_deltas_ms or repeat(0),
@@ -253,7 +253,7 @@ def rows_of(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[Row]:
     ]
 
 
-def columnar_payload(rows: Sequence[Row], like: BatchHeader, next_offset: int) -> bytes:
+def columnar_payload(rows: Sequence[DecodedRecord], like: BatchHeader, next_offset: int) -> bytes:
     """Encode records relative to the header ``like``. Raises OverflowError."""
     if not rows:
         return b""
@@ -269,7 +269,9 @@ def columnar_payload(rows: Sequence[Row], like: BatchHeader, next_offset: int) -
     )
 
 
-def _build(payload: bytes, rows: Sequence[Row], like: BatchHeader, next_offset: int) -> bytes:
+def _build(
+    payload: bytes, rows: Sequence[DecodedRecord], like: BatchHeader, next_offset: int
+) -> bytes:
     """Build a stored batch that has the base offset and the other broker fields of ``like``."""
     codec = like.codec if rows else 0
     data = build_batch(

@@ -10,7 +10,7 @@ from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.compacted_batches import (
     PAYLOAD_BYTES_MAX,
-    Row,
+    DecodedRecord,
     columnar_payload,
     rows_of,
     stored_batch,
@@ -58,7 +58,7 @@ def without_erased(batch: bytes, header: BatchHeader, erased: ErasedOffsets) -> 
     return list(divided(header, rows))
 
 
-def divided(header: BatchHeader, rows: Sequence[Row]) -> Iterator[bytes]:
+def divided(header: BatchHeader, rows: Sequence[DecodedRecord]) -> Iterator[bytes]:
     """Yield a batch in the original format for each run of records, and an empty one per gap."""
     offset = header.base_offset
     for _, numbered in groupby(enumerate(rows), lambda item: item[1].offset - item[0]):
@@ -72,7 +72,7 @@ def divided(header: BatchHeader, rows: Sequence[Row]) -> Iterator[bytes]:
         yield emptied(header_for(header, offset, header.next_offset), keep_transaction=True)
 
 
-def _payload(rows: Sequence[Row], header: BatchHeader) -> bytes:
+def _payload(rows: Sequence[DecodedRecord], header: BatchHeader) -> bytes:
     if not header.is_kafka:
         return columnar_payload(rows, header, header.next_offset)
     return kafka_records.encode(
@@ -81,7 +81,7 @@ def _payload(rows: Sequence[Row], header: BatchHeader) -> bytes:
     )
 
 
-def _build(payload: bytes, header: BatchHeader, rows: Sequence[Row]) -> bytes:
+def _build(payload: bytes, header: BatchHeader, rows: Sequence[DecodedRecord]) -> bytes:
     newest_ms = min(header.max_timestamp_ms, max(row.timestamp_ms for row in rows))
     header = header._replace(record_count=len(rows), max_timestamp_ms=newest_ms)
     return stored_batch(compressed(payload, header), header)

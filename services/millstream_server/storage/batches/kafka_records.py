@@ -42,11 +42,11 @@ _STEPS = [
 ]
 
 _Headers = tuple[tuple[str, bytes | None], ...]
-# The fields of ``Record`` as a plain tuple, which is faster to create.
+# The fields of ``KafkaRecord`` as a plain tuple, which is faster to create.
 Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
 
 
-class Record(NamedTuple):
+class KafkaRecord(NamedTuple):
     """One record, with its timestamp and offset relative to its batch."""
 
     timestamp_delta_ms: int
@@ -111,7 +111,7 @@ def ends_and_times(data: bytes, count: int) -> tuple[list[int], list[int]]:
 
 def read_record(
     data: bytes, position: int, headers_max: int, name_errors: str = NAMES_KEPT
-) -> Record:
+) -> KafkaRecord:
     """Decode the record at a position that ``walk`` has checked. Raises CorruptRecordsError."""
     try:
         length, position = _number(data, position)
@@ -140,7 +140,7 @@ def read_record(
         raise CorruptRecordsError("the fields of a record do not end with it")
     if abs(time_delta_ms) > _TIME_DELTA_MS_MAX:
         raise CorruptRecordsError("the timestamp of a record is out of range")
-    return tuple.__new__(Record, (time_delta_ms, offset_delta, key, value, tuple(headers)))
+    return tuple.__new__(KafkaRecord, (time_delta_ms, offset_delta, key, value, tuple(headers)))
 
 
 def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -> Columns:
@@ -184,7 +184,7 @@ class _Decoder:
             if strict:
                 raise
             reason = (MALFORMED_HEADER, str(error).encode())
-            record = Record(0, 0, None, self._data[start : start + length], (reason,))
+            record = KafkaRecord(0, 0, None, self._data[start : start + length], (reason,))
         self.headers[len(self.keys)] = record.headers
         self.keys.append(record.key)
         self.values.append(record.value)

@@ -105,7 +105,7 @@ class SealPlan(Struct, frozen=True):
         return size * max(0, end - max(base, self.start_offset)) // max(1, end - base)
 
 
-class Rewrite(Struct, frozen=True):
+class StartedRewrite(Struct, frozen=True):
     """A plan that has begun, and the job for its worker."""
 
     plan: SealPlan
@@ -314,7 +314,7 @@ class LogSealer:
         return plan
 
     # -- rewriting --------------------------------------------------------------------------------
-    def begin(self, plan: SealPlan) -> Rewrite:
+    def begin(self, plan: SealPlan) -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
         files.check()
@@ -328,10 +328,10 @@ class LogSealer:
 
         sources = tuple(map(_source, segments))
         if plan.kind is RewriteKind.UNSEAL and isinstance(sources[0], SealedSource):
-            return Rewrite(plan, UnsealJob(sources[0], target(LOG_SUFFIX)), name)
+            return StartedRewrite(plan, UnsealJob(sources[0], target(LOG_SUFFIX)), name)
         if plan.erased is not None and isinstance(sources[0], PlainSource):
             copy = EraseJob(sources[0], target(LOG_SUFFIX), plan.start_offset, plan.erased)
-            return Rewrite(plan, copy, name)
+            return StartedRewrite(plan, copy, name)
         job = RewriteJob(
             sources,
             SealedPaths(*map(target, (OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX))),
@@ -342,7 +342,7 @@ class LogSealer:
             self._superseded_producers(end, plan.stable_offset),
             erased=plan.erased or ErasedOffsets(),
         )
-        return Rewrite(plan, job, name._replace(seal_id=seal_id))
+        return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
 
     def remove_abandoned_files(self) -> None:
         """Remove the files that a killed broker's worker created after recovery had cleaned up."""
@@ -366,7 +366,7 @@ class LogSealer:
             and state.batches[-1].last_offset < stable_offset
         )
 
-    def finish(self, rewrite: Rewrite, result: Result) -> Replacement:
+    def finish(self, rewrite: StartedRewrite, result: Result) -> Replacement:
         """Check the result of a job, and return the argument for ``Log.replace_segments``.
 
         Raises LogChangedError if a source has left the log, LogDamagedError if it is corrupt, and
@@ -427,7 +427,7 @@ class LogSealer:
             raise files.error_for("rewriting a segment", cause)
         raise StorageError(f"rewriting a segment failed: {failed.path}: {failed.message}")
 
-    def discard(self, rewrite: Rewrite) -> None:
+    def discard(self, rewrite: StartedRewrite) -> None:
         """Remove the files of a rewrite, unless they have become part of the log. Never raises."""
         self._cleaner.discard(rewrite.temporary_paths)
 

@@ -70,7 +70,7 @@ from millstream_server.storage.segment.scan import (
     walk_headers,
 )
 from millstream_server.storage.segment.sealed_segment import SealedSegment
-from millstream_server.storage.segment.segment import Segment, Tail
+from millstream_server.storage.segment.segment import Segment, SegmentTail
 
 _REPORT_BYTES = 8 * 1024 * 1024
 # Older versions stored a log's leader epochs in this file in the log's folder.
@@ -241,7 +241,7 @@ class LogRecovery:
         first = max(i for i, base in enumerate(bases) if base <= self._recovery_point)
         for number, segment in enumerate(self._segments[:first]):
             segment.store.measure()
-            segment.tail = Tail(bases[number + 1], segment.store.size)
+            segment.tail = SegmentTail(bases[number + 1], segment.store.size)
         self._check_sealed_files()
         if not (self._clean and self._resume_clean(first)):
             self._clean = False
@@ -356,7 +356,7 @@ class LogRecovery:
             self._resume(first)
         except (CorruptSegmentError, _CorruptionFoundError):
             return False
-        return active.tail == Tail(self._recovery_point, active.store.size)
+        return active.tail == SegmentTail(self._recovery_point, active.store.size)
 
     def _resume(self, first: int) -> None:
         """Open the segment that contains the recovery point, and load the producer state and leader

@@ -14,7 +14,7 @@ from millstream_server.storage.segment.batch_spans import BatchSpans
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import CorruptSegmentError
-from millstream_server.storage.segment.segment import Segment, Tail
+from millstream_server.storage.segment.segment import Segment, SegmentTail
 
 
 def prepare_split(files: LogFiles) -> None:
@@ -72,7 +72,7 @@ def complete_split(files: OpenFiles, folder: str, name: SegmentName, end_offset:
     segment = Segment(files, folder, name)
     segment.store.open_for_writing()
     try:
-        segment.tail = Tail(end_offset, segment.store.size)
+        segment.tail = SegmentTail(end_offset, segment.store.size)
         with suppress(CorruptSegmentError):  # The first read of the batch reports corruption.
             # An interrupted truncation may have zeroed the bytes after this batch.
             last = BatchSpans(segment).of_offset(end_offset - 1)

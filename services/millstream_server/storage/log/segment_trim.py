@@ -17,7 +17,7 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.segment_split import prepare_split, split_off
 from millstream_server.storage.model.errors import StorageError
-from millstream_server.storage.segment.batch_spans import BatchSpans, Span
+from millstream_server.storage.segment.batch_spans import BatchSpan, BatchSpans
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.scan import CorruptSegmentError, read_batches
 from millstream_server.storage.segment.segment import Segment
@@ -36,10 +36,10 @@ _BYTES_PER_MS = 1024
 _BURST_COPIES = 3
 
 
-class _Copy:
+class _TrimCopy:
     """Copies a segment from a given batch onwards, without the deleted records."""
 
-    def __init__(self, files: LogFiles, old: Segment, first: Span) -> None:
+    def __init__(self, files: LogFiles, old: Segment, first: BatchSpan) -> None:
         self._files = files
         self._old = old
         self._position = first.start
@@ -121,7 +121,7 @@ class SegmentTrimmer:
         self._writer = writer
         self._cleaner = cleaner
         self._budget = TrimBudget()
-        self._copy: _Copy | None = None
+        self._copy: _TrimCopy | None = None
         # The generation and the log start offset with which no deleted record was left.
         self._clean_at = (-1, -1)
         # True if the last trim could not begin, because the disk is full.
@@ -164,7 +164,7 @@ class SegmentTrimmer:
             copy.discard()
             raise
 
-    def _begin(self, now_ms: int) -> _Copy | None:
+    def _begin(self, now_ms: int) -> _TrimCopy | None:
         files, directory = self._files, self._files.directory
         oldest, lacked_space, self._lacks_space = files.segments.all[0], self._lacks_space, False
         if oldest is files.segments.active or not self.is_due():
@@ -197,7 +197,7 @@ class SegmentTrimmer:
             self._budget.charge(first.start, kept_bytes)
         elif oldest.name.round:
             prepare_split(files)
-        return _Copy(files, files.segments.all[0], piece)
+        return _TrimCopy(files, files.segments.all[0], piece)
 
 
 def has_records_below(segment: Segment, offset: int) -> bool:

@@ -71,7 +71,7 @@ class SettledSegment(NamedTuple):
     needs_refresh: bool = False
 
 
-class Choice(NamedTuple):
+class SealChoice(NamedTuple):
     """Consecutive segments that are due to be rewritten as one."""
 
     kind: RewriteKind
@@ -80,7 +80,7 @@ class Choice(NamedTuple):
 
 def choose_rewrite(
     segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
-) -> Choice | None:
+) -> SealChoice | None:
     """Return the most urgent rewrite, or None if none is due. ``now_ms`` is wall-clock time."""
     return next(_due(segments, config, policy, now_ms), None)
 
@@ -109,22 +109,26 @@ def _is_large(segment: SettledSegment, config: LogConfig, policy: SealPolicy) ->
 
 def _due(
     segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
-) -> Iterator[Choice]:
+) -> Iterator[SealChoice]:
     sealed = [segment for segment in segments if segment.is_sealed]
-    yield from (Choice(RewriteKind.TRIM, [segment]) for segment in sealed if segment.needs_trim)
+    yield from (SealChoice(RewriteKind.TRIM, [segment]) for segment in sealed if segment.needs_trim)
     if config.compacted:
-        yield from (Choice(RewriteKind.UNSEAL, [segment]) for segment in sealed)
+        yield from (SealChoice(RewriteKind.UNSEAL, [segment]) for segment in sealed)
         return
     groups = list(_groups(segments, config, policy))
-    yield from (Choice(RewriteKind.MERGE, sources) for sources in _urgent_merges(groups, policy))
+    yield from (
+        SealChoice(RewriteKind.MERGE, sources) for sources in _urgent_merges(groups, policy)
+    )
     if policy.seals:
-        yield from (Choice(RewriteKind.SEAL, group) for group in groups if not group[0].is_sealed)
+        yield from (
+            SealChoice(RewriteKind.SEAL, group) for group in groups if not group[0].is_sealed
+        )
     if groups and groups[-1][0].is_sealed:
         for sources in _early_merges(groups[-1], config, policy, now_ms):
-            yield Choice(RewriteKind.MERGE, sources)
+            yield SealChoice(RewriteKind.MERGE, sources)
     for segment in reversed(sealed):  # The newest records are searched most.
         if segment.needs_refresh:
-            yield Choice(RewriteKind.REFRESH, [segment])
+            yield SealChoice(RewriteKind.REFRESH, [segment])
 
 
 def _groups(

@@ -10,7 +10,7 @@ from millstream_server.storage.segment.scan import CorruptSegmentError, read_bat
 from millstream_server.storage.segment.segment import Segment
 
 
-class Span(NamedTuple):
+class BatchSpan(NamedTuple):
     """A batch, and the part of ``Segment.disk_bytes`` that it takes."""
 
     header: BatchHeader
@@ -27,16 +27,16 @@ class BatchSpans:
         self._segment = segment
         self._sealed = _sealed_spans(segment) if segment.name.is_sealed else []
 
-    def of_offset(self, offset: int) -> Span:
+    def of_offset(self, offset: int) -> BatchSpan:
         """Return the batch that contains an offset."""
         if spans := self._sealed:
             return spans[bisect_right(spans, offset, key=attrgetter("header.next_offset"))]
         segment = self._segment
         position = segment.position_of(offset)
         with segment.store.reading() as file:
-            return Span(*next(walk_headers(file, position, segment.size)))
+            return BatchSpan(*next(walk_headers(file, position, segment.size)))
 
-    def of_byte(self, position: int) -> Span:
+    def of_byte(self, position: int) -> BatchSpan:
         """Return the batch that contains a byte, or the last batch if the segment is smaller."""
         if spans := self._sealed:
             return spans[bisect_right(spans, position, key=attrgetter("start")) - 1]
@@ -45,7 +45,7 @@ class BatchSpans:
         return self.of_offset(offsets[bisect_right(offsets, position, key=segment.position_of) - 1])
 
 
-def _sealed_spans(segment: Segment) -> list[Span]:
+def _sealed_spans(segment: Segment) -> list[BatchSpan]:
     spans, total = [], 0
     with segment.store.reading() as file:
         for (header, position, _), batch in read_batches(file, 0, segment.size):
@@ -55,10 +55,10 @@ def _sealed_spans(segment: Segment) -> list[Span]:
                     size += read_placeholder(batch, header).size_bytes
                 except CorruptBatchError as error:
                     raise CorruptSegmentError(position, str(error)) from None
-            spans.append(Span(header, total, total + size))
+            spans.append(BatchSpan(header, total, total + size))
             total += size
     disk_bytes = segment.disk_bytes
     return [
-        Span(header, start * disk_bytes // total, end * disk_bytes // total)
+        BatchSpan(header, start * disk_bytes // total, end * disk_bytes // total)
         for header, start, end in spans
     ]

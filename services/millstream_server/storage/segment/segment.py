@@ -26,7 +26,7 @@ from millstream_server.storage.segment.scan import (
     scan_buffer,
     walk_headers,
 )
-from millstream_server.storage.segment.store import Store
+from millstream_server.storage.segment.store import SegmentStore
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS, TimeEntry, TimeIndex
 
 LOG_SUFFIX = ".log"
@@ -40,7 +40,7 @@ _REBUILT_INTERVAL_BYTES = 4096
 _INDEXED_POSITION_MAX = (1 << 32) - 1
 
 
-class Tail(Struct, frozen=True, gc=False):
+class SegmentTail(Struct, frozen=True, gc=False):
     """The end of the bytes that readers may see."""
 
     next_offset: int
@@ -61,10 +61,10 @@ class Segment:
         self._files = files
         self._folder = folder
         self._rebuild_lock = Lock()
-        self.store = Store(files, stem + _suffix(name))
+        self.store = SegmentStore(files, stem + _suffix(name))
         self.offset_index = OffsetIndex(files, stem + INDEX_SUFFIX, base_offset)
         self.time_index = TimeIndex(files, stem + TIME_INDEX_SUFFIX, base_offset)
-        self.tail = Tail(base_offset, 0)
+        self.tail = SegmentTail(base_offset, 0)
         # The largest timestamps so far. In an empty segment they are below every valid timestamp.
         self.max_timestamp_ms = NO_TIMESTAMP_MS
         self.append_timestamp_ms = NO_TIMESTAMP_MS
@@ -168,7 +168,7 @@ class Segment:
                 config.index_interval_bytes,
             )
             position += len(batch.frame)
-        self.tail = Tail(batch.next_offset, end)
+        self.tail = SegmentTail(batch.next_offset, end)
         return count
 
     def note_placed(self, placed: PlacedBatch, interval: int) -> None:
@@ -176,7 +176,7 @@ class Segment:
         header = placed.header
         times_ms = header.max_timestamp_ms, header.append_timestamp_ms
         self._note(header.base_offset, placed.position, *times_ms, interval)
-        self.tail = Tail(header.next_offset, placed.end)
+        self.tail = SegmentTail(header.next_offset, placed.end)
 
     def _note(self, offset: int, position: int, max_ms: int, append_ms: int, interval: int) -> None:
         """Update the indexes, the timestamps and the latest positions for one batch."""
@@ -372,7 +372,7 @@ class Segment:
                 start = last.position
                 self.max_timestamp_ms = times.max_timestamp_ms
                 self.append_timestamp_ms = times.append_timestamp_ms
-                self.tail = Tail(last.offset, start)
+                self.tail = SegmentTail(last.offset, start)
                 self._indexed_position = start
                 first = next(walk_headers(file, 0, end))
                 self.first_append_ms = first.header.append_timestamp_ms
@@ -389,7 +389,7 @@ class Segment:
                 return  # Do not read the following bytes, because they are not trusted.
 
     def _forget(self, *, clear_files: bool = False) -> None:
-        self.tail = Tail(self.base_offset, 0)
+        self.tail = SegmentTail(self.base_offset, 0)
         self.max_timestamp_ms = self.append_timestamp_ms = NO_TIMESTAMP_MS
         self.first_append_ms = None
         self._recent = ([], [])

@@ -21,7 +21,7 @@ _SCARCE_PARTS = 5
 _SCARCE_BYTES_MAX = 16 * 1024**3
 
 
-class Store:
+class SegmentStore:
     """One segment file. Only one thread at a time may write, but any thread may read."""
 
     def __init__(self, files: OpenFiles, path: str) -> None:

@@ -3,21 +3,27 @@
 from itertools import combinations, pairwise
 
 from millstream_server.coordinator.transactions.commit_times import CommitTimes
-from millstream_server.coordinator.transactions.records import Phase, Producer, Transaction
+from millstream_server.coordinator.transactions.records import (
+    ProducerIdAndEpoch,
+    Transaction,
+    TransactionPhase,
+)
 
 A, B, C = ((b"topic", number) for number in range(3))
 STEPS = [
-    (Phase.EMPTY, 0, []),
-    (Phase.ONGOING, 1, [A]),
-    (Phase.PREPARE_COMMIT, 1, [A]),
-    (Phase.COMPLETE_COMMIT, 1, []),
-    (Phase.PREPARE_ABORT, 2, [B]),
-    (Phase.ONGOING, 3, [C]),
-    (Phase.PREPARE_COMMIT, 3, [C]),
-    (Phase.ONGOING, 4, [A]),
+    (TransactionPhase.EMPTY, 0, []),
+    (TransactionPhase.ONGOING, 1, [A]),
+    (TransactionPhase.PREPARE_COMMIT, 1, [A]),
+    (TransactionPhase.COMPLETE_COMMIT, 1, []),
+    (TransactionPhase.PREPARE_ABORT, 2, [B]),
+    (TransactionPhase.ONGOING, 3, [C]),
+    (TransactionPhase.PREPARE_COMMIT, 3, [C]),
+    (TransactionPhase.ONGOING, 4, [A]),
 ]
 HISTORY = [
-    Transaction(Producer(1, 0), 1, phase, number, frozenset(partitions), updated_ms=time_ms)
+    Transaction(
+        ProducerIdAndEpoch(1, 0), 1, phase, number, frozenset(partitions), updated_ms=time_ms
+    )
     for time_ms, (phase, number, partitions) in enumerate(STEPS)
 ]
 LAST_COMMITS_MS = {A: 2, C: 6}

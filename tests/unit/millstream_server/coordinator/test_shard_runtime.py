@@ -13,7 +13,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.groups.state.changes import Changes, Result
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import (
@@ -287,7 +287,7 @@ async def test_changes_of_a_handler_that_fails_are_dropped(
     await runtime.call(commit(7))
 
     def broken(core: GroupShard, _: Any) -> Result[None]:
-        Changes(core.state).emit(GroupMetadataRecord("half", GroupMetadata(5)))
+        GroupResultBuilder(core.state).emit(GroupMetadataRecord("half", GroupMetadata(5)))
         raise RuntimeError("as the test says")
 
     with pytest.raises(ServiceError, match="INTERNAL"):

@@ -5,7 +5,10 @@ from random import Random
 import pytest
 
 from millstream_server.coordinator.groups.handlers.classic_membership import Sender
-from millstream_server.coordinator.groups.handlers.transaction_offsets import JoinedCommit, Outcome
+from millstream_server.coordinator.groups.handlers.transaction_offsets import (
+    JoinedCommit,
+    TransactionDecision,
+)
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.topics import TopicInfo
 from tests.fakes.classic_shard import ClassicShard, sender
@@ -32,7 +35,11 @@ class Shard(ClassicShard):
         return [error.reason for error in self.store(result) if error]
 
     def end(self, committed=True, *, producer=1, number=1):
-        self.store(self.core.transactions.end("g", Outcome(producer, number, committed), self.now))
+        self.store(
+            self.core.transactions.end(
+                "g", TransactionDecision(producer, number, committed), self.now
+            )
+        )
 
     def change(self, how, offset):
         offsets, commits = self.core.offsets, [OffsetCommit(*FIRST, offset)]
@@ -92,7 +99,7 @@ def test_an_offset_whose_outcome_was_lost_is_discarded_by_the_next_outcome(shard
 
 
 def test_an_outcome_without_offsets_still_proves_ownership_with_a_write(shard):
-    assert shard.core.transactions.end("g", Outcome(1, 1, True), shard.now).records
+    assert shard.core.transactions.end("g", TransactionDecision(1, 1, True), shard.now).records
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.shards.state_machine import Moment, UnknownRecordError
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.descriptions import select
-from millstream_server.coordinator.transactions.records import TRANSACTION_CODEC, Phase, Producer
+from millstream_server.coordinator.transactions.records import (
+    TRANSACTION_CODEC,
+    ProducerIdAndEpoch,
+    TransactionPhase,
+)
 from millstream_server.coordinator.transactions.shard import (
-    Outcome,
+    EndReason,
     ProducerIdNeededError,
     TransactionShard,
 )
@@ -149,7 +153,7 @@ def test_a_late_end_does_not_end_the_next_transaction():
     bench.join(following, B)
     assert bench.end(producer) == following
     assert reason_of(bench.end, producer, commit=False) is Reason.INVALID_TRANSACTION_STATE
-    assert bench.state.phase is Phase.ONGOING
+    assert bench.state.phase is TransactionPhase.ONGOING
 
 
 def test_ending_an_empty_transaction_fences_a_batch_that_is_on_its_way():
@@ -165,7 +169,7 @@ def test_a_kafka_client_may_repeat_its_commit_from_another_process_after_a_failo
     for step in (bench.fail_over, bench.complete, bench.fail_over):
         assert bench.end(producer, kafka=True) == producer
         step()
-    assert bench.outcomes == [Outcome.COMMITTED]
+    assert bench.outcomes == [EndReason.COMMITTED]
     invalid = Reason.INVALID_TRANSACTION_STATE
     assert reason_of(bench.end, producer, commit=False, kafka=True) is invalid
     assert reason_of(bench.end, bench.init(), kafka=True) is invalid
@@ -192,7 +196,7 @@ def test_a_running_producer_may_repeat_its_request_for_a_new_epoch(is_open):
     following = bench.init(producer)
     bench.join(following, B)
     assert bench.init(producer) == following == (7, 1)
-    assert bench.state.phase is Phase.ONGOING
+    assert bench.state.phase is TransactionPhase.ONGOING
 
 
 @pytest.mark.parametrize("kafka", [False, True])
@@ -202,14 +206,14 @@ def test_the_timeout_counts_from_the_start_and_the_producer_can_continue(kafka):
     bench.join(producer, B)
     assert bench.outcomes == []
     bench.wait(1)
-    assert bench.outcomes == [Outcome.TIMED_OUT]
+    assert bench.outcomes == [EndReason.TIMED_OUT]
     with pytest.raises(ServiceError, match=f"at its timeout of {TIMEOUT_MS} ms") as raised:
         bench.end(producer, kafka=kafka)
     assert raised.value.reason is Reason.TRANSACTION_ABORTED
     assert bench.end(producer, commit=False, kafka=kafka) == (7, 1)
     bench.complete()
     assert bench.init(producer) == (7, 1)
-    assert bench.join(Producer(7, 1), A) == 2
+    assert bench.join(ProducerIdAndEpoch(7, 1), A) == 2
 
 
 @pytest.mark.parametrize(("clock_ms", "left_ms"), [(0, 600), (-(10**6), TIMEOUT_MS)])
@@ -231,14 +235,14 @@ def test_the_timeout_counts_from_the_first_partition_after_every_failover():
     bench.wait(TIMEOUT_MS - 401)
     assert not bench.outcomes
     bench.wait(1)
-    assert bench.outcomes == [Outcome.TIMED_OUT]
+    assert bench.outcomes == [EndReason.TIMED_OUT]
 
 
 def test_a_transaction_that_timed_out_without_an_owner_is_aborted_at_once():
     bench, _ = opened()
     bench.fail_over(2 * TIMEOUT_MS)
     bench.wait(0)
-    assert bench.outcomes == [Outcome.TIMED_OUT]
+    assert bench.outcomes == [EndReason.TIMED_OUT]
 
 
 @pytest.mark.parametrize(("clock_ms", "passed_ms"), [(0, 400), (600, 1_000), (-(10**5), 0)])
@@ -267,7 +271,7 @@ def test_an_operator_aborts_only_an_open_transaction():
     bench, producer = opened()
     for _ in range(2):
         assert bench.take(bench.shard.abort("t", bench.now)).partitions == {A}
-    assert bench.outcomes == [Outcome.ABORTED_BY_OPERATOR]
+    assert bench.outcomes == [EndReason.ABORTED_BY_OPERATOR]
     bench.complete()
     following = bench.end(producer, commit=False)
     bench.join(following, A)
@@ -288,7 +292,7 @@ def test_only_the_last_producer_can_continue_with_an_expired_id(fails_over):
     assert reason_of(bench.join, fenced, A) is Reason.PRODUCER_FENCED
     assert reason_of(bench.init, fenced) is Reason.PRODUCER_FENCED
     bench.join(owner, A)
-    assert bench.shard.describe("t").reply.phase is Phase.ONGOING
+    assert bench.shard.describe("t").reply.phase is TransactionPhase.ONGOING
 
 
 def test_the_oldest_of_too_many_expired_ids_is_forgotten_and_its_producer_can_start_again():
@@ -305,7 +309,7 @@ def test_the_oldest_of_too_many_expired_ids_is_forgotten_and_its_producer_can_st
 def test_an_id_with_an_open_transaction_never_expires():
     bench, _ = opened(id_expiration_ms=10)
     bench.wait(TIMEOUT_MS - 1)
-    assert bench.state.phase is Phase.ONGOING
+    assert bench.state.phase is TransactionPhase.ONGOING
 
 
 def test_the_last_epoch_is_committed_under_the_old_id_and_followed_by_a_new_id():
@@ -317,7 +321,7 @@ def test_the_last_epoch_is_committed_under_the_old_id_and_followed_by_a_new_id()
 def test_a_producer_whose_last_epoch_times_out_gets_a_new_id():
     bench, producer = opened(epoch_max=1)
     bench.wait(TIMEOUT_MS)
-    assert reason_of(bench.join, Producer(7, 1), A) is Reason.PRODUCER_FENCED
+    assert reason_of(bench.join, ProducerIdAndEpoch(7, 1), A) is Reason.PRODUCER_FENCED
     assert bench.end(producer, commit=False) == (8, 0)
     bench.fail_over()
     assert bench.decided[0].marker == (7, 1)

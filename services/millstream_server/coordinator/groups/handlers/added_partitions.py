@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from millstream_server.coordinator.groups.state.changes import Changes
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
@@ -63,7 +63,7 @@ def added_without_offset(group: Group, partitions: Iterable[Partition]) -> list[
     ]
 
 
-def note_created(group: Group, topic_ids: Iterable[bytes], changes: Changes) -> None:
+def note_created(group: Group, topic_ids: Iterable[bytes], changes: GroupResultBuilder) -> None:
     """Record that the group knows no partitions yet of these new topics, to which it already
     subscribes."""
     known = known_counts(group)
@@ -78,7 +78,7 @@ def commit_start_of_added(
     group: Group,
     subscribed: Iterable[TopicInfo],
     existing: Mapping[bytes, TopicInfo],
-    changes: Changes,
+    changes: GroupResultBuilder,
     now: Moment,
     *,
     grace: bool,

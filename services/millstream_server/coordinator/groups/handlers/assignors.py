@@ -38,7 +38,7 @@ def assign_uniform(
     subscribers: Collection[Subscriber], topics: Mapping[bytes, TopicInfo]
 ) -> dict[str, Partitions]:
     """A balanced assignment that moves as few partitions as possible."""
-    draft = _Draft(subscribers, topics)
+    draft = _AssignmentDraft(subscribers, topics)
     draft.keep_previous()
     alike = len({subscriber.topic_ids for subscriber in subscribers}) <= 1
     if alike:
@@ -91,7 +91,7 @@ def preferred_assignor(asked: Iterable[str]) -> str:
     )
 
 
-class _Draft:
+class _AssignmentDraft:
     """A uniform assignment under construction. Everything is sorted, so that the same input gives
     the same assignment on every node."""
 

@@ -21,7 +21,11 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
     shared_protocols,
 )
 from millstream_server.coordinator.groups.handlers.membership import check_capacity
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    GroupResultBuilder,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
 from millstream_server.coordinator.groups.state.group import Group
@@ -117,7 +121,7 @@ class ClassicMembership:
             return Result(IdGiven(member_id))
 
         self._pending.pop((group_id, member_id), None)
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         if (member_id, member) != (former_id, former):
             changes.emit(record)
         group = self._state.groups[group_id]
@@ -167,7 +171,7 @@ class ClassicMembership:
                 Reason.INCONSISTENT_GROUP_PROTOCOL,
                 f"the group uses protocol {group.assignor!r} of type {classic.protocol_type!r}",
             )
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         if classic.phase is ClassicPhase.SYNCING and sender.member_id == classic.leader_id:
             self._assign(group, assignments, changes)
         self._rebalancer.sync(group, sender.member_id, ticket, changes, now)
@@ -195,7 +199,7 @@ class ClassicMembership:
         if group is not None and not member_id:
             member_id = group.classic_instances.get(instance_id, "")
         group = _with_member(group, member_id, instance_id)
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         self._rebalancer.remove(group, [member_id], reason, changes, now)
         return changes.result(None)
 
@@ -233,7 +237,9 @@ class ClassicMembership:
         _with_member(group, request.member_id, instance_id)
         return request.member_id
 
-    def _assign(self, group: Group, assignments: Mapping[str, bytes], changes: Changes) -> None:
+    def _assign(
+        self, group: Group, assignments: Mapping[str, bytes], changes: GroupResultBuilder
+    ) -> None:
         records, growth = [], 0
         for member_id in sorted(group.classic_members):
             before = group.classic_assignments.get(member_id, b"")

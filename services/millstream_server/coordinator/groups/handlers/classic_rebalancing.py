@@ -17,7 +17,11 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    GroupResultBuilder,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -61,7 +65,7 @@ class Synced(Struct, frozen=True):
     assignment: bytes
 
 
-class _Round(Struct):
+class _RebalanceRound(Struct):
     """The in-memory state of a group's latest rebalance."""
 
     started_ms: int
@@ -91,16 +95,16 @@ class ClassicRebalancer:
         self._observer = observer
         self._config = config
         # Has an entry for every classic group with members.
-        self._rounds: dict[str, _Round] = {}
+        self._rounds: dict[str, _RebalanceRound] = {}
 
-    def loaded(self, group: Group, changes: Changes, now: Moment) -> None:
+    def loaded(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         """Resume a group after the replay."""
         if group.classic is None:
             # A version that does not know classic members has deleted or reused their group.
             for member_id in sorted(group.classic_members):
                 _erase(group, member_id, changes)
         elif group.classic_members:
-            current = self._rounds[group.group_id] = _Round(now.monotonic_ms)
+            current = self._rounds[group.group_id] = _RebalanceRound(now.monotonic_ms)
             for member_id in group.classic_members:
                 self.renew(group, member_id, now)
             if group.classic.phase is ClassicPhase.SYNCING:
@@ -109,12 +113,14 @@ class ClassicRebalancer:
                 self._observer.rebalance_started(group.group_id)
                 self._limit_phase(group, now)
 
-    def open(self, group: Group, protocol_type: str, changes: Changes, now: Moment) -> None:
+    def open(
+        self, group: Group, protocol_type: str, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         """Turn a group that got its first member into a classic group, whatever its former type."""
         _store(
             group, group.group_epoch, "", ClassicGroup(protocol_type, ClassicPhase.JOINING), changes
         )
-        self._rounds[group.group_id] = _Round(now.monotonic_ms, gathering=True)
+        self._rounds[group.group_id] = _RebalanceRound(now.monotonic_ms, gathering=True)
         self._observer.rebalance_started(group.group_id)
 
     def renew(self, group: Group, member_id: str, now: Moment) -> None:
@@ -130,7 +136,7 @@ class ClassicRebalancer:
         member_id: str,
         ticket: int,
         reason: AssignmentReason,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
     ) -> None:
         """Hold a join until the next generation begins."""
@@ -151,7 +157,7 @@ class ClassicRebalancer:
         self._begin_if_all_joined(group, changes, now)
 
     def sync(
-        self, group: Group, member_id: str, ticket: int, changes: Changes, now: Moment
+        self, group: Group, member_id: str, ticket: int, changes: GroupResultBuilder, now: Moment
     ) -> None:
         """Respond to a sync as soon as the generation has its assignments. For the leader's sync,
         the caller has just emitted them."""
@@ -169,7 +175,9 @@ class ClassicRebalancer:
             assignment = group.classic_assignments.get(waiting_id, b"")
             changes.answer(held, Synced(classic.protocol_type, group.assignor, assignment))
 
-    def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
+    def hand_over(
+        self, group: Group, former_id: str, member_id: str, changes: GroupResultBuilder
+    ) -> None:
         """Transfer the assignment and leadership of a restarted static member to its new id."""
         assignment = group.classic_assignments.get(former_id)
         error = ServiceError(Reason.FENCED_INSTANCE, "the instance now belongs to another member")
@@ -184,7 +192,7 @@ class ClassicRebalancer:
         group: Group,
         member_ids: Iterable[str],
         reason: AssignmentReason,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
     ) -> None:
         """Remove members, and require the remaining members to join again."""
@@ -208,7 +216,7 @@ class ClassicRebalancer:
         self, group_id: str, member_id: str, due_ms: int, now: Moment
     ) -> Result[None]:
         """Remove a member whose session has timed out, unless it is waiting for a response."""
-        group, changes = self._state.groups[group_id], Changes(self._state)
+        group, changes = self._state.groups[group_id], GroupResultBuilder(self._state)
         if member_id in self._rounds[group_id].held:
             self.renew(group, member_id, now)
         elif not self._defer_if_stalled((CLASSIC_SESSION, group_id, member_id), due_ms, now):
@@ -217,7 +225,7 @@ class ClassicRebalancer:
 
     def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> Result[None]:
         """Handle the join or sync timeout by continuing without the members that are late."""
-        group, changes = self._state.groups[group_id], Changes(self._state)
+        group, changes = self._state.groups[group_id], GroupResultBuilder(self._state)
         current = self._rounds[group_id]
         if current.gathering:
             self._begin_generation(group, changes, now)
@@ -243,7 +251,7 @@ class ClassicRebalancer:
 
     # Phases
 
-    def _start_joining(self, group: Group, changes: Changes, now: Moment) -> None:
+    def _start_joining(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         classic, current = classic_of(group), self._rounds[group.group_id]
         if classic.phase is ClassicPhase.JOINING:
             return
@@ -255,7 +263,9 @@ class ClassicRebalancer:
         _change(group, replace(classic, phase=ClassicPhase.JOINING), changes)
         self._limit_phase(group, now)
 
-    def _stop_waiting_for_joins(self, group: Group, changes: Changes, now: Moment) -> None:
+    def _stop_waiting_for_joins(
+        self, group: Group, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         current = self._rounds[group.group_id]
         # Static members stay until their sessions expire, and get an assignment while absent.
         late = group.classic_members.keys() - current.held.keys()
@@ -267,12 +277,12 @@ class ClassicRebalancer:
         elif classic_of(group).phase is ClassicPhase.JOINING:
             self._limit_phase(group, now)
 
-    def _begin_if_all_joined(self, group: Group, changes: Changes, now: Moment) -> None:
+    def _begin_if_all_joined(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         current = self._rounds[group.group_id]
         if not current.gathering and len(current.held) == len(group.classic_members):
             self._begin_generation(group, changes, now)
 
-    def _begin_generation(self, group: Group, changes: Changes, now: Moment) -> None:
+    def _begin_generation(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         classic, current = classic_of(group), self._rounds[group.group_id]
         stays = classic.leader_id in current.held
         leader_id = classic.leader_id if stays else next(iter(current.held))
@@ -286,7 +296,7 @@ class ClassicRebalancer:
 
     # Members
 
-    def _hold(self, group: Group, member_id: str, ticket: int, changes: Changes) -> None:
+    def _hold(self, group: Group, member_id: str, ticket: int, changes: GroupResultBuilder) -> None:
         held = self._rounds[group.group_id].held
         if member_id in held:
             changes.answer(held[member_id], rebalance_in_progress())
@@ -301,7 +311,9 @@ class ClassicRebalancer:
             self.renew(group, member_id, now)
         return held.items()
 
-    def _drop(self, group: Group, member_id: str, error: ServiceError, changes: Changes) -> None:
+    def _drop(
+        self, group: Group, member_id: str, error: ServiceError, changes: GroupResultBuilder
+    ) -> None:
         current = self._rounds[group.group_id]
         if member_id in current.held:
             changes.answer(current.held.pop(member_id), error)
@@ -369,7 +381,7 @@ def _store(
     generation: int,
     protocol: str,
     classic: ClassicGroup,
-    changes: Changes,
+    changes: GroupResultBuilder,
     *,
     empty_since_ms: int = 0,
 ) -> None:
@@ -379,11 +391,11 @@ def _store(
     changes.emit(GroupMetadataRecord(group.group_id, value))
 
 
-def _change(group: Group, classic: ClassicGroup, changes: Changes) -> None:
+def _change(group: Group, classic: ClassicGroup, changes: GroupResultBuilder) -> None:
     _store(group, group.group_epoch, group.assignor, classic, changes)
 
 
-def _erase(group: Group, member_id: str, changes: Changes) -> None:
+def _erase(group: Group, member_id: str, changes: GroupResultBuilder) -> None:
     if member_id in group.classic_assignments:
         changes.emit(ClassicAssignmentRecord(group.group_id, member_id, None))
     changes.emit(ClassicMemberRecord(group.group_id, member_id, None))

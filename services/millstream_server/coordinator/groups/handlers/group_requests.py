@@ -11,7 +11,11 @@ from millstream_server.coordinator.groups.handlers.offset_changes import (
     partitions_with_offsets,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, GroupChange, Result
+from millstream_server.coordinator.groups.state.changes import (
+    GroupChange,
+    GroupResultBuilder,
+    Result,
+)
 from millstream_server.coordinator.groups.state.consumer_protocol import partitions_of, topics_of
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import (
@@ -104,7 +108,7 @@ class GroupRequests:
             raise ServiceError(
                 Reason.GROUP_NOT_EMPTY, f"the group has {group.member_count} members"
             )
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         delete_offsets(group, sorted(partitions_with_offsets(group)), changes)
         if group.metadata is not None:
             changes.emit(GroupMetadataRecord(group_id, None))

@@ -12,7 +12,11 @@ from msgspec.structs import replace
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.handlers.reconciliation import check_member_epoch
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    GroupResultBuilder,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.record_codec import encode_record
@@ -79,7 +83,7 @@ class JoinReply(Struct, frozen=True):
     session_timeout_ms: int
 
 
-class Membership:
+class MembershipHandlers:
     """The membership handlers of one shard."""
 
     def __init__(
@@ -107,7 +111,7 @@ class Membership:
         group = self._state.group(request.group_id)
         held_by = self._holder_of_instance(group, request)
         self._check_size(request.group_id, request.member_id, request.metadata)
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         if group is not None and request.member_id in group.members:
             return self._rejoin(group, request, stream, changes, now)
         if request.member_epoch > 0:
@@ -155,7 +159,7 @@ class Membership:
             group.group_id, member_id, now.monotonic_ms + member.session_timeout_ms
         )
         session.report(request.member_epoch, request.owned)
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         changed = replace(
             member,
             topics=member.topics if request.topics is None else request.topics,
@@ -200,7 +204,7 @@ class Membership:
         Raises ServiceError UNKNOWN_MEMBER or FENCED_INSTANCE.
         """
         group, session = self.member_on(group_id, member_id, instance_id, stream)
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         member = group.members[member_id]
         if temporary and member.instance_id:
             away = replace(group.current(member_id), revoking=NO_PARTITIONS, away=True)
@@ -247,7 +251,7 @@ class Membership:
         self, group_id: str, member_id: str, due_ms: int, now: Moment
     ) -> Result[None]:
         """The session timer fired: fence the member, unless its session was renewed meanwhile."""
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         group = self._state.group(group_id)
         session = self._sessions.get(group_id, member_id)
         if group is None or session is None:
@@ -271,7 +275,7 @@ class Membership:
         free only when the session expires. Until then the member may not have received the error,
         and may still use them (invariant 25, one owner per partition).
         """
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         session = self._sessions.get(group_id, member_id)
         if session is not None:
             session.rebalance_timed_out = True
@@ -322,7 +326,7 @@ class Membership:
         group: Group,
         request: JoinRequest,
         stream: int,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
     ) -> Result[JoinReply]:
         member_id = request.member_id
@@ -363,7 +367,7 @@ class Membership:
         member_id: str,
         request: JoinRequest,
         stream: int,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
     ) -> Result[JoinReply]:
         before = group.members[holder]
@@ -416,7 +420,7 @@ class Membership:
         )
 
     def _end_other_stream(
-        self, group: Group, member_id: str, stream: int, changes: Changes
+        self, group: Group, member_id: str, stream: int, changes: GroupResultBuilder
     ) -> None:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream not in (None, stream):
@@ -433,7 +437,9 @@ class Membership:
             timeout_ms,
         )
 
-    def _fence(self, group: Group, member_id: str, why: str, changes: Changes, now: Moment) -> None:
+    def _fence(
+        self, group: Group, member_id: str, why: str, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream is not None:
             changes.push(
@@ -447,7 +453,12 @@ class Membership:
         self._remove(group, member_id, reason, changes, now)
 
     def _remove(
-        self, group: Group, member_id: str, reason: AssignmentReason, changes: Changes, now: Moment
+        self,
+        group: Group,
+        member_id: str,
+        reason: AssignmentReason,
+        changes: GroupResultBuilder,
+        now: Moment,
     ) -> None:
         member = member_id, group.members[member_id]
         self._sessions.close(group.group_id, member_id)

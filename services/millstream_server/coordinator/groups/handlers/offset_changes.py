@@ -9,7 +9,7 @@ acknowledged, and it counts as older than the pending offsets.
 
 from collections.abc import Callable, Iterable
 
-from millstream_server.coordinator.groups.state.changes import Changes
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import end_of
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -24,7 +24,7 @@ from millstream_server.coordinator.groups.state.records import (
 def discard_pending(
     group: Group,
     partition: Partition,
-    changes: Changes,
+    changes: GroupResultBuilder,
     is_outdated: Callable[[PendingOffset], bool] = lambda _: True,
 ) -> None:
     """Discard the outdated pending offsets of a partition."""
@@ -39,7 +39,9 @@ def covers(committed: CommittedOffset | None, pending: PendingOffset) -> bool:
     return committed is not None and end_of(pending.position) <= committed.offset
 
 
-def delete_offsets(group: Group, partitions: Iterable[Partition], changes: Changes) -> None:
+def delete_offsets(
+    group: Group, partitions: Iterable[Partition], changes: GroupResultBuilder
+) -> None:
     """Delete the committed and the pending offsets of these partitions."""
     for partition in partitions:
         if partition in group.committed_offsets:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
-from millstream_server.coordinator.groups.handlers.membership import Membership
+from millstream_server.coordinator.groups.handlers.membership import MembershipHandlers
 from millstream_server.coordinator.groups.handlers.offset_changes import (
     covers,
     delete_offsets,
@@ -17,7 +17,7 @@ from millstream_server.coordinator.groups.handlers.offset_changes import (
     partitions_with_offsets,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Result
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
 from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
     OffsetCommit,
@@ -62,7 +62,7 @@ class OffsetRequests:
     def __init__(
         self,
         state: ShardState,
-        membership: Membership,
+        membership: MembershipHandlers,
         rebalancer: Rebalancer,
         config: CoordinatorConfig,
     ) -> None:
@@ -210,7 +210,7 @@ class OffsetRequests:
 
     def logs_truncated(self, bounds: Bounds, now: Moment) -> Result[None]:
         """Move offsets back to the log end offset if their log was truncated."""
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
             for partition in group.committed_offsets.keys() & bounds.keys():
                 known = group.committed_offsets[partition]
@@ -232,7 +232,7 @@ class OffsetRequests:
 
     def topics_removed(self, topic_ids: Collection[bytes]) -> Result[None]:
         """Delete the offsets of deleted topics, whose ids are never used again."""
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
             deleted = [
                 partition
@@ -247,7 +247,7 @@ class OffsetRequests:
         without members and offsets. A partition with a pending offset is in use.
         ``retention_minutes`` is the cluster's value, which overrides this node's."""
         retention_ms = (retention_minutes or self._config.offsets_retention_minutes) * 60_000
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
             subscribed = self.subscribed(group)
             empty_since_ms = group.metadata.empty_since_ms if group.metadata is not None else 0
@@ -328,7 +328,7 @@ class OffsetRequests:
         *,
         stores: bool = True,
     ) -> Result[Outcomes]:
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         outcomes: list[ServiceError | None] = []
         for commit in commits:
             partition = (commit.topic_id, commit.partition)
@@ -378,7 +378,7 @@ class OffsetRequests:
         return None if group is None else group.committed_offsets.get(partition)
 
     def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         delete_offsets(group, partitions, changes)
         return changes.result(None, divisible=True)
 

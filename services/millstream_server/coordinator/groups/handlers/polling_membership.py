@@ -16,10 +16,10 @@ from millstream_server.coordinator.groups.handlers.membership import (
     CLASSIC_IN_USE,
     HeartbeatRequest,
     JoinRequest,
-    Membership,
+    MembershipHandlers,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Result
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
@@ -94,13 +94,13 @@ class PollReply(Struct, frozen=True):
 
 class PollingMembership:
     """The handlers for the polling members of one shard. They raise the errors of
-    ``Membership``."""
+    ``MembershipHandlers``."""
 
     def __init__(
         self,
         state: ShardState,
         sessions: Sessions,
-        membership: Membership,
+        membership: MembershipHandlers,
         rebalancer: Rebalancer,
         config: CoordinatorConfig,
     ) -> None:
@@ -121,7 +121,7 @@ class PollingMembership:
         self._has_released(request.group_id, request.member_id)
         result = self._membership.join(request, _REQUEST, now)
         member_id = result.reply.member_id
-        group, changes = self._state.groups[request.group_id], Changes(self._state)
+        group, changes = self._state.groups[request.group_id], GroupResultBuilder(self._state)
         if len(group.members) <= _SMALL_GROUP:
             self._rebalancer.make_target(group, changes, now)
         self._membership.stream_broken(request.group_id, member_id, _REQUEST)

@@ -29,8 +29,8 @@ from millstream_server.coordinator.groups.handlers.reconciliation import next_as
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentPush,
     AssignmentReason,
-    Changes,
     GroupChange,
+    GroupResultBuilder,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import TRANSITIONS, Group, GroupState
@@ -72,7 +72,7 @@ class RebalanceObserver(Protocol):
         """The group is stable or empty."""
 
 
-class _Cause(Struct):
+class _RebalanceCause(Struct):
     """Why and since when a group is not stable."""
 
     reason: AssignmentReason
@@ -89,7 +89,7 @@ class Rebalancer:
         self._sessions = sessions
         self._observer = observer
         self._config = config
-        self._causes: dict[str, _Cause] = {}
+        self._causes: dict[str, _RebalanceCause] = {}
         # The newest changes of each group, since this node took over its shard.
         self._history: dict[str, deque[GroupChange]] = {}
 
@@ -116,7 +116,7 @@ class Rebalancer:
         self,
         group: Group,
         reason: AssignmentReason,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
         *,
         member: tuple[str, MemberMetadata] | None = None,
@@ -189,7 +189,7 @@ class Rebalancer:
         """Start the timer for the target assignment, unless it is running."""
         cause = self._causes.get(group.group_id)
         if cause is None:
-            self._causes[group.group_id] = _Cause(reason, now.monotonic_ms)
+            self._causes[group.group_id] = _RebalanceCause(reason, now.monotonic_ms)
             self._observer.rebalance_started(group.group_id)
         else:
             cause.reason = reason
@@ -197,7 +197,7 @@ class Rebalancer:
         if self._sessions.timers.due_ms(key) is None:
             self._sessions.timers.set(key, now.monotonic_ms + self._config.rebalance_delay_ms)
 
-    def make_target(self, group: Group, changes: Changes, now: Moment) -> None:
+    def make_target(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         """Compute the target assignment for the current group epoch, and start to move the members
         to it."""
         metadata = group.metadata
@@ -253,7 +253,7 @@ class Rebalancer:
             due_ms = now.monotonic_ms + poll_ms + self._config.first_commit_grace_ms
             self._sessions.timers.set(_grace_key(group.group_id), due_ms)
 
-    def end_grace(self, group: Group, changes: Changes, now: Moment) -> None:
+    def end_grace(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         """Commit the provisional offsets if the group has committed by now, or else drop them."""
         metadata = group.metadata
         if metadata is None or not group.members or group.group_epoch > group.target_epoch:
@@ -272,7 +272,7 @@ class Rebalancer:
     def _has_grace(self, group: Group) -> bool:
         return self._sessions.timers.due_ms(_grace_key(group.group_id)) is not None
 
-    def advance(self, group: Group, changes: Changes, now: Moment) -> None:
+    def advance(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
         """Advance all members as far as possible. Partitions that one member releases can be
         assigned to another immediately."""
         before = group.state
@@ -284,7 +284,12 @@ class Rebalancer:
         self.state_changed(group, before, now)
 
     def push_assignment(
-        self, group: Group, member_id: str, reason: AssignmentReason, changes: Changes, now: Moment
+        self,
+        group: Group,
+        member_id: str,
+        reason: AssignmentReason,
+        changes: GroupResultBuilder,
+        now: Moment,
     ) -> None:
         """Send a member its current assignment."""
         session = self._sessions.get(group.group_id, member_id)
@@ -327,7 +332,9 @@ class Rebalancer:
                 duration_ms = now.monotonic_ms - cause.since_ms
                 self._observer.rebalance_finished(group.group_id, duration_ms)
 
-    def _advance_member(self, group: Group, member_id: str, changes: Changes, now: Moment) -> bool:
+    def _advance_member(
+        self, group: Group, member_id: str, changes: GroupResultBuilder, now: Moment
+    ) -> bool:
         session = self._sessions.get(group.group_id, member_id)
         if session is None or not session.may_advance or member_id not in group.targets:
             return False
@@ -353,7 +360,7 @@ class Rebalancer:
         member_id: str,
         before: CurrentAssignment,
         session: MemberSession,
-        changes: Changes,
+        changes: GroupResultBuilder,
         now: Moment,
     ) -> None:
         current = group.current(member_id)
@@ -367,7 +374,7 @@ class Rebalancer:
         self.push_assignment(group, member_id, reason, changes, now)
 
     def _store(
-        self, group: Group, member_id: str, current: CurrentAssignment, changes: Changes
+        self, group: Group, member_id: str, current: CurrentAssignment, changes: GroupResultBuilder
     ) -> None:
         taken = [
             partition

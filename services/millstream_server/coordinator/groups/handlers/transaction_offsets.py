@@ -22,7 +22,7 @@ from millstream_server.coordinator.groups.handlers.offset_requests import (
     OffsetRequests,
     Outcomes,
 )
-from millstream_server.coordinator.groups.state.changes import Changes, Result
+from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
 from millstream_server.coordinator.groups.state.committed_offsets import (
     OffsetCommit,
     after_commit,
@@ -46,7 +46,7 @@ from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
 
 
-class Outcome(Struct, frozen=True):
+class TransactionDecision(Struct, frozen=True):
     """The decision about a transaction."""
 
     producer_id: int
@@ -54,18 +54,18 @@ class Outcome(Struct, frozen=True):
     committed: bool
 
 
-class Watch(Struct, eq=False):
+class DecisionWatch(Struct, eq=False):
     """Collects the outcomes that arrive while a commit joins its transaction."""
 
     group_id: str
     producer_id: int
-    newest: Outcome | None = None
+    newest: TransactionDecision | None = None
 
 
 class JoinedCommit(Struct, frozen=True):
     """A commit whose group has joined the transaction with this number."""
 
-    watch: Watch
+    watch: DecisionWatch
     number: int
 
 
@@ -78,13 +78,13 @@ class TransactionOffsets:
         self._state = state
         self._classic = classic
         self._offsets = offsets
-        self._watches: dict[tuple[str, int], list[Watch]] = {}
+        self._watches: dict[tuple[str, int], list[DecisionWatch]] = {}
 
     @contextmanager
-    def watching(self, group_id: str, producer_id: int) -> Iterator[Watch]:
+    def watching(self, group_id: str, producer_id: int) -> Iterator[DecisionWatch]:
         """Watch for the outcomes of a producer's transactions. A commit must join its transaction
         and run its handler within this context."""
-        watch, key = Watch(group_id, producer_id), (group_id, producer_id)
+        watch, key = DecisionWatch(group_id, producer_id), (group_id, producer_id)
         watches = self._watches.setdefault(key, [])
         watches.append(watch)
         try:
@@ -143,7 +143,7 @@ class TransactionOffsets:
                 _check_owner(self._group_of(sender), sender, partitions)
         return self._add(joined, commits, {}, now, overwrites=True)
 
-    def end(self, group_id: str, outcome: Outcome, now: Moment) -> Result[None]:
+    def end(self, group_id: str, outcome: TransactionDecision, now: Moment) -> Result[None]:
         """Commit or discard the pending offsets of a transaction. A repeated or late outcome
         changes nothing.
 
@@ -153,7 +153,7 @@ class TransactionOffsets:
         for watch in self._watches.get((group_id, outcome.producer_id), ()):
             if watch.newest is None or watch.newest.number < outcome.number:
                 watch.newest = outcome
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         if (group := self._state.group(group_id)) is not None:
             held = group.pending_offsets.of_producer(outcome.producer_id)
             for partition, pending in sorted(held.items()):
@@ -212,7 +212,7 @@ class TransactionOffsets:
         *,
         overwrites: bool,
     ) -> Result[Outcomes]:
-        changes = Changes(self._state)
+        changes = GroupResultBuilder(self._state)
         outcomes: list[ServiceError | None] = []
         for commit in commits:
             try:
@@ -284,7 +284,11 @@ def _check_owner(group: Group, sender: Sender, partitions: Partitions) -> None:
 
 
 def _commit_pending(
-    group: Group, partition: Partition, pending: PendingOffset, changes: Changes, now: Moment
+    group: Group,
+    partition: Partition,
+    pending: PendingOffset,
+    changes: GroupResultBuilder,
+    now: Moment,
 ) -> None:
     """Make a pending offset the committed offset. It outdates older offsets of other producers."""
     committed = after_transaction(group.committed_offsets.get(partition), pending, now.wall_ms)

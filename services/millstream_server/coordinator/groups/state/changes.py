@@ -1,8 +1,9 @@
 """The result of a request handler: records to store, a reply, and pushes to members.
 
-``Changes.emit`` applies each record to the state immediately, with the same ``apply`` as replay. So
-a handler sees its own changes, and must do all its checks before it emits the first record. The
-reply and the pushes may only be sent after these records and all earlier ones are stored.
+``GroupResultBuilder.emit`` applies each record to the state immediately, with the same ``apply`` as
+replay. So a handler sees its own changes, and must do all its checks before it emits the first
+record. The reply and the pushes may only be sent after these records and all earlier ones are
+stored.
 """
 
 from collections.abc import Sequence
@@ -76,7 +77,7 @@ class Result(ShardResult[T, Record], frozen=True):
         return Result(reply, self.records, self.divisible, self.scope, self.answers, self.pushes)
 
 
-class Changes:
+class GroupResultBuilder:
     """Collects the records and pushes of a result."""
 
     def __init__(self, state: ShardState) -> None:

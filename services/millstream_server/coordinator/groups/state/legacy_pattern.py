@@ -32,7 +32,7 @@ _TOKEN = re.compile(
 _SIGNS = {"*": (0, None), "+": (1, None), "?": (0, 1)}
 
 
-class _Part(Struct):
+class _PatternPart(Struct):
     """A part of a pattern, in RE2's syntax."""
 
     text: str = ""
@@ -54,16 +54,16 @@ def is_legacy_pattern(pattern: str) -> bool:
     return pattern.isascii() and _parse(pattern) is not None
 
 
-def _parse(pattern: str) -> _Part | None:
+def _parse(pattern: str) -> _PatternPart | None:
     """Return None if versions up to 0.2.0 rejected the pattern. RE2 checks the ranges in
     classes."""
     return _parse_short(pattern) if len(pattern) <= _CHARACTERS_MAX else None
 
 
 @lru_cache(maxsize=128)
-def _parse_short(pattern: str) -> _Part | None:
+def _parse_short(pattern: str) -> _PatternPart | None:
     # The parts parsed so far, for each open group.
-    groups: list[list[_Part]] = [[]]
+    groups: list[list[_PatternPart]] = [[]]
     at, repeatable = 0, False
     while at < len(pattern):
         token = _TOKEN.match(pattern, at)
@@ -76,34 +76,34 @@ def _parse_short(pattern: str) -> _Part | None:
             if len(groups) == 1:
                 return None
             inner = _joined(groups.pop())
-            groups[-1].append(_Part(f"({inner.text})", f"({inner.expanded})", inner.states))
+            groups[-1].append(_PatternPart(f"({inner.text})", f"({inner.expanded})", inner.states))
         elif token["repeat"]:
             repeated = _repeated(parts.pop(), token) if repeatable else None
             if repeated is None:
                 return None
             parts.append(repeated)
         else:
-            parts.append(_Part("|", "|") if token["bar"] else _single(token[0]))
+            parts.append(_PatternPart("|", "|") if token["bar"] else _single(token[0]))
         repeatable = bool(token["close"] or token["atom"])
     whole = _joined(groups[0])
     return whole if len(groups) == 1 and whole.states < _STATES_MAX else None
 
 
-def _single(text: str) -> _Part:
+def _single(text: str) -> _PatternPart:
     text = re.sub(r"(?s)\\(.)", lambda escape: escape[0 if escape[1].isascii() else 1], text)
     rest = re.sub(r"(?s)\\.|\[", lambda match: r"\[" if match[0] == "[" else match[0], text[1:])
-    return _Part(text, text[0] + rest if text[0] == "[" else text, 1)
+    return _PatternPart(text, text[0] + rest if text[0] == "[" else text, 1)
 
 
-def _joined(parts: list[_Part]) -> _Part:
-    return _Part(
+def _joined(parts: list[_PatternPart]) -> _PatternPart:
+    return _PatternPart(
         "".join(part.text for part in parts),
         "".join(part.expanded for part in parts),
         sum(part.states for part in parts) + any(part.text == "|" for part in parts),
     )
 
 
-def _repeated(part: _Part, token: re.Match[str]) -> _Part | None:
+def _repeated(part: _PatternPart, token: re.Match[str]) -> _PatternPart | None:
     low, high = _SIGNS.get(token["repeat"]) or _counts(token)
     if not low <= (low if high is None else high) <= _COUNT_MAX:
         return None
@@ -111,7 +111,7 @@ def _repeated(part: _Part, token: re.Match[str]) -> _Part | None:
     if len(part.expanded) * (low + optional) > _EXPANDED_MAX:
         return None
     sign = token["repeat"] if token["low"] is None else f"{{{low},{'' if high is None else high}}}"
-    return _Part(
+    return _PatternPart(
         part.text + sign,
         part.expanded * low + (part.expanded + ("*" if high is None else "?")) * optional,
         part.states * low + (part.states + 1) * optional,

@@ -8,7 +8,7 @@ from millstream.transport.messages import MessageFault
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.json_push import decode_json
 from millstream_server.logs.ingestion.loki.protobuf_push import decode_protobuf
-from millstream_server.logs.ingestion.loki.push import Push, too_large
+from millstream_server.logs.ingestion.loki.push import LokiPush, too_large
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 
 DECOMPRESSED_BYTES_MAX = 32 * 1024 * 1024
@@ -16,7 +16,7 @@ _LIMIT = f"{DECOMPRESSED_BYTES_MAX >> 20} MiB after decompression"
 _PROTOBUF = "Protobuf with Snappy (for JSON, send content-type: application/json)"
 
 
-def decode(body: bytes, *, is_json: bool, encoding: str) -> Push:
+def decode(body: bytes, *, is_json: bool, encoding: str) -> LokiPush:
     """Decode a body that has this ``content-encoding``. Raises ServiceError."""
     if encoding and encoding.encode() not in ENCODINGS:
         known = b", ".join(ENCODINGS).decode()

@@ -14,9 +14,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from millstream_server.logs.ingestion.loki.push import (
     OVERFLOW,
-    Entry,
+    LokiPush,
     Pairs,
-    Push,
+    PushEntry,
     checked_time,
     parse_labels,
 )
@@ -25,9 +25,9 @@ from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, 
 _parse = json.JSONDecoder(strict=False).decode
 
 
-def decode_json(body: bytes) -> Push:
+def decode_json(body: bytes) -> LokiPush:
     """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push = Push(len(body))
+    push = LokiPush(len(body))
     cursor = JsonCursor(body)
     has_streams = False
     for name in cursor.names():
@@ -45,9 +45,9 @@ def decode_json(body: bytes) -> Push:
     return push
 
 
-def _add_stream(push: Push, cursor: JsonCursor) -> None:
+def _add_stream(push: LokiPush, cursor: JsonCursor) -> None:
     labels = None
-    entries: list[Entry] = []
+    entries: list[PushEntry] = []
     has_entries = False
     for name in cursor.names():
         if name in ("values", "entries") and not has_entries:
@@ -68,7 +68,7 @@ def _add_stream(push: Push, cursor: JsonCursor) -> None:
         push.reject(len(entries), problem)
 
 
-def _entries(push: Push, cursor: JsonCursor) -> list[Entry]:
+def _entries(push: LokiPush, cursor: JsonCursor) -> list[PushEntry]:
     entries = []
     for _ in cursor.elements():
         push.count_part()
@@ -80,13 +80,13 @@ def _entries(push: Push, cursor: JsonCursor) -> list[Entry]:
     return entries
 
 
-def _entry(push: Push, value: Any) -> Entry:
+def _entry(push: LokiPush, value: Any) -> PushEntry:
     match value:
         case [str() | int() as time, line, *rest] if str(time).isdecimal() and len(rest) <= 1:
             metadata = _pairs(push, rest[0]) if rest else ()
-            return Entry(checked_time(int(time)), _encoded(line), metadata)
+            return PushEntry(checked_time(int(time)), _encoded(line), metadata)
         case {"ts": str(time), "line": str(line)}:
-            return Entry(checked_time(_of_rfc_3339(time)), _encoded(line))
+            return PushEntry(checked_time(_of_rfc_3339(time)), _encoded(line))
     raise ValueError('an entry must be ["NANOSECONDS", "LINE"], optionally with a metadata object')
 
 
@@ -99,13 +99,13 @@ def _of_rfc_3339(text: str) -> int:
         raise ValueError(f"the time {text!r:.50} is not in the format of RFC 3339") from None
 
 
-def _labels(push: Push, value: Any) -> Pairs:
+def _labels(push: LokiPush, value: Any) -> Pairs:
     if isinstance(value, str):
         return push.pairs(parse_labels(_encoded(value)))
     return _pairs(push, value)
 
 
-def _pairs(push: Push, value: Any) -> Pairs:
+def _pairs(push: LokiPush, value: Any) -> Pairs:
     if not value:
         return ()
     if not isinstance(value, dict):

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Iterator
 
-from millstream_server.logs.ingestion.loki.push import Entry, Pairs
-from millstream_server.logs.ingestion.writer import Source
+from millstream_server.logs.ingestion.loki.push import Pairs, PushEntry
+from millstream_server.logs.ingestion.writer import LineSource
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
@@ -24,8 +24,8 @@ _LEVEL_MEMBER = re.compile(
 
 
 def records_of(
-    entry: Entry, stream: PushedStream, topic: str, bytes_max: int
-) -> Iterator[tuple[Source, bytes]]:
+    entry: PushEntry, stream: PushedStream, topic: str, bytes_max: int
+) -> Iterator[tuple[LineSource, bytes]]:
     """Yield one record, or the pieces of an entry that is too large.
 
     Every piece repeats the headers, so they may take only half of a record. The largest metadata
@@ -33,9 +33,9 @@ def records_of(
     remains whole, and the writer rejects it.
     """
 
-    def source_with(metadata: Pairs) -> Source:
+    def source_with(metadata: Pairs) -> LineSource:
         headers = stream.headers(entry.time_ns % NANOS_PER_MS, metadata)
-        return Source.with_headers(topic, None, tuple(headers))
+        return LineSource.with_headers(topic, None, tuple(headers))
 
     source = source_with(entry.metadata)
     if source.shared_bytes + len(entry.line) <= bytes_max:
@@ -65,7 +65,7 @@ def records_of(
             yield source, piece
 
 
-def _level_of(source: Source, line: bytes) -> str:
+def _level_of(source: LineSource, line: bytes) -> str:
     """Return a line's ``detected_level``, which the text of its pieces no longer states."""
     text = line[:_END_BYTES]
     if text.startswith(b"{") and (member := _LEVEL_MEMBER.search(text + line[-_END_BYTES:])):

@@ -8,7 +8,12 @@ from collections.abc import Iterator
 from google.protobuf.message import DecodeError
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from millstream_server.logs.ingestion.loki.push import Entry, Push, checked_time, parse_labels
+from millstream_server.logs.ingestion.loki.push import (
+    LokiPush,
+    PushEntry,
+    checked_time,
+    parse_labels,
+)
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 # The field of a push.
@@ -25,9 +30,9 @@ _NAME = delimited_tag(1)
 _VALUE = delimited_tag(2)
 
 
-def decode_protobuf(body: bytes) -> Push:
+def decode_protobuf(body: bytes) -> LokiPush:
     """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push = Push(len(body))
+    push = LokiPush(len(body))
     data = memoryview(body)
     for tag, begin, end in fields(data):
         push.count_part()
@@ -36,7 +41,7 @@ def decode_protobuf(body: bytes) -> Push:
     return push
 
 
-def _add_stream(push: Push, data: memoryview) -> None:
+def _add_stream(push: LokiPush, data: memoryview) -> None:
     labels = b"{}"
     entries = []
     for tag, begin, end in fields(data):
@@ -54,24 +59,26 @@ def _add_stream(push: Push, data: memoryview) -> None:
         push.reject(len(entries), problem)
 
 
-def _entry(push: Push, data: memoryview) -> Entry:
+def _entry(push: LokiPush, data: memoryview) -> PushEntry:
     parts = _last_values(push, data)
     try:
         time = Timestamp.FromString(parts.get(_TIME, b""))
     except DecodeError:
         raise ValueError("the time of an entry is not a google.protobuf.Timestamp") from None
     metadata = push.pairs(_metadata(push, data)) if _METADATA in parts else ()
-    return Entry(checked_time(time.seconds * 10**9 + time.nanos), parts.get(_LINE, b""), metadata)
+    return PushEntry(
+        checked_time(time.seconds * 10**9 + time.nanos), parts.get(_LINE, b""), metadata
+    )
 
 
-def _metadata(push: Push, entry: memoryview) -> Iterator[tuple[bytes, bytes]]:
+def _metadata(push: LokiPush, entry: memoryview) -> Iterator[tuple[bytes, bytes]]:
     for tag, begin, end in fields(entry):
         if tag == _METADATA:
             pair = _last_values(push, entry[begin:end])
             yield pair.get(_NAME, b""), pair.get(_VALUE, b"")
 
 
-def _last_values(push: Push, data: memoryview) -> dict[int, bytes]:
+def _last_values(push: LokiPush, data: memoryview) -> dict[int, bytes]:
     """Return the fields of an entry or a pair, by tag."""
     values = {}
     for tag, begin, end in fields(data):

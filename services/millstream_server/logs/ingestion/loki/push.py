@@ -33,7 +33,7 @@ _ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
 Pairs = tuple[tuple[str, str], ...]
 
 
-class Entry(Struct, gc=False):
+class PushEntry(Struct, gc=False):
     """One pushed line."""
 
     time_ns: int
@@ -41,19 +41,19 @@ class Entry(Struct, gc=False):
     metadata: Pairs = ()
 
 
-class Stream(Struct, gc=False):
+class PushStream(Struct, gc=False):
     """Entries that have the same labels."""
 
     labels: Pairs
-    entries: list[Entry]
+    entries: list[PushEntry]
 
 
-class Push(Struct):
+class LokiPush(Struct):
     """The valid entries of a request. Its methods raise ServiceError beyond a limit."""
 
     #: The size of the decompressed body.
     body_bytes: int
-    streams: list[Stream] = []
+    streams: list[PushStream] = []
     #: The number of invalid entries, and the reason for the first.
     rejected: int = 0
     first_problem: str = ""
@@ -83,13 +83,13 @@ class Push(Struct):
             result[PAIRS_MAX:] = [(OVERFLOW, "".join(parts))]
         return tuple(result)
 
-    def add(self, labels: Pairs, entries: list[Entry]) -> None:
+    def add(self, labels: Pairs, entries: list[PushEntry]) -> None:
         """Add a stream, unless it is empty."""
         self._repeated_bytes += len(entries) * sum(len(name) + len(value) for name, value in labels)
         if self._repeated_bytes > _REPEATED_BYTES_MAX:
             raise too_large(f"{_REPEATED_BYTES_MAX >> 20} MiB of labels, counted once per line")
         if entries:
-            self.streams.append(Stream(labels, entries))
+            self.streams.append(PushStream(labels, entries))
 
     def reject(self, count: int, problem: ValueError) -> None:
         """Count invalid entries."""

@@ -16,7 +16,7 @@ from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import WebCall, WebContext
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.routes import Route
 
 _METHOD = "PushStreams"
@@ -26,7 +26,7 @@ _PUSH_PATH = "/loki/api/v1/push"
 class PushServicer:
     """Serves `PushStreams`."""
 
-    def __init__(self, store: LineStore, decoder: Converter, reports: PushReports) -> None:
+    def __init__(self, store: LineStore, decoder: ThreadedConverter, reports: PushReports) -> None:
         self._store = store
         self._decoder = decoder
         self._reports = reports
@@ -50,7 +50,7 @@ LOKI_PUSH_SERVICE = line_service_with(
 class LokiReceiver:
     """Receives pushes on all listeners of a node. Implements ``ProtocolReceiver``."""
 
-    def __init__(self, registry: CollectorRegistry, decoder: Converter) -> None:
+    def __init__(self, registry: CollectorRegistry, decoder: ThreadedConverter) -> None:
         self._decoder = decoder
         self._reports = PushReports(registry)
         self.routes = [Route(_PUSH_PATH, {b"POST": self._post})]

@@ -7,21 +7,25 @@ from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.decoding import decode
 from millstream_server.logs.ingestion.loki.pieces import records_of
-from millstream_server.logs.ingestion.loki.push import Stream
-from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
+from millstream_server.logs.ingestion.loki.push import PushStream
+from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 
 # The caller may write to the topic, so a denial concerns its creation.
 _MISSING_TOPIC = (Reason.UNKNOWN_TOPIC, Reason.PERMISSION_DENIED)
 
 
 async def store_push(
-    request: PushStreamsRequest, topic: str, caller: Caller, store: LineStore, decoder: Converter
+    request: PushStreamsRequest,
+    topic: str,
+    caller: Caller,
+    store: LineStore,
+    decoder: ThreadedConverter,
 ) -> PushStreamsResponse:
     """Serve `PushStreams`. Raises ServiceError."""
     body = request.body
@@ -50,10 +54,10 @@ async def store_push(
     )
 
 
-async def _write(writer: LineWriter, topic: str, stream: Stream) -> int:
+async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
     """Add the lines of a stream, and return their number. Each piece counts as a line."""
     # The labels select the partition. They are not stored as a key, because the headers have them.
-    target = await writer.target(Source.of(topic, repr(sorted(stream.labels)).encode(), {}))
+    target = await writer.target(LineSource.of(topic, repr(sorted(stream.labels)).encode(), {}))
     if isinstance(target, ServiceError):
         if target.reason not in _MISSING_TOPIC:
             raise target
@@ -64,7 +68,9 @@ async def _write(writer: LineWriter, topic: str, stream: Stream) -> int:
     for entry in stream.entries:
         timestamp_ms = entry.time_ns // NANOS_PER_MS
         for source, line in records_of(entry, pushed, topic, target.settings.max_message_bytes):
-            await writer.add(Target(source, target.partition, target.settings), line, timestamp_ms)
+            await writer.add(
+                LineTarget(source, target.partition, target.settings), line, timestamp_ms
+            )
             line_count += 1
             if time_is_up():
                 await yield_time_slice()

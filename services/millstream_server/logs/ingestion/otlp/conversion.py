@@ -11,8 +11,8 @@ from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import records_in
 from millstream_server.logs.ingestion.otlp.log_records import (
-    Origin,
     PlainRecord,
+    ResourceFields,
     ScopeFields,
     lines_of,
     plain_record,
@@ -31,14 +31,14 @@ _UNIT_WARNING = (
 class ScopeRecords(Struct):
     """Consecutive records of one scope, and the arguments of ``lines_of`` that they share."""
 
-    origin: Origin
+    origin: ResourceFields
     scope_fields: ScopeFields
     line_bytes_max: int
-    #: A result of ``Layout.scope_logs``.
+    #: A result of ``ExportLayout.scope_logs``.
     encoded: bytes
 
 
-class Converted(Struct):
+class ConvertedRecords(Struct):
     """The result of a conversion."""
 
     #: For each ``ScopeRecords``, its lines and their timestamps in milliseconds.
@@ -51,9 +51,9 @@ class Converted(Struct):
     unknown_field: str = ""
 
 
-def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
+def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
     """Convert records, and count those that are invalid."""
-    result = Converted()
+    result = ConvertedRecords()
     json_messages = JsonMessages() if are_json else None
     for scope in scopes:
         lines: list[bytes] = []
@@ -76,7 +76,7 @@ def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
 
 
 def _records(
-    scope_logs: bytes, json_messages: JsonMessages | None, result: Converted
+    scope_logs: bytes, json_messages: JsonMessages | None, result: ConvertedRecords
 ) -> Iterator[PlainRecord]:
     if json_messages is not None:
         return _each_valid(scope_logs, partial(_of_json, json_messages), result)
@@ -87,7 +87,9 @@ def _records(
 
 
 def _each_valid(
-    scope_logs: bytes, read: Callable[[bytes, Converted], PlainRecord], result: Converted
+    scope_logs: bytes,
+    read: Callable[[bytes, ConvertedRecords], PlainRecord],
+    result: ConvertedRecords,
 ) -> Iterator[PlainRecord]:
     for data in records_in(scope_logs):
         try:
@@ -97,11 +99,11 @@ def _each_valid(
             result.first_problem = result.first_problem or str(error)
 
 
-def _of_json(messages: JsonMessages, text: bytes, result: Converted) -> PlainRecord:
+def _of_json(messages: JsonMessages, text: bytes, result: ConvertedRecords) -> PlainRecord:
     return usual_record(text) or _of_protobuf(messages.encode(LogRecord.DESCRIPTOR, text), result)
 
 
-def _of_protobuf(data: bytes, result: Converted) -> PlainRecord:
+def _of_protobuf(data: bytes, result: ConvertedRecords) -> PlainRecord:
     record, pruned = decode(LogRecord, data)
     if pruned:
         result.warnings.add(PRUNED_WARNING)

@@ -22,17 +22,21 @@ from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
-from millstream_server.logs.ingestion.otlp.layout import Layout, Scope
-from millstream_server.logs.ingestion.otlp.log_records import Origin, fields_of, headers_and_origin
-from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.layout import ExportLayout, ExportScope
+from millstream_server.logs.ingestion.otlp.log_records import (
+    ResourceFields,
+    fields_of,
+    headers_and_origin,
+)
+from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
 from millstream_server.logs.ingestion.templates import key_of, topic_of
 from millstream_server.logs.ingestion.writer import (
+    LineSource,
     LineStore,
+    LineTarget,
     LineWriter,
-    Source,
-    Target,
 )
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
@@ -59,7 +63,9 @@ _Result = TypeVar("_Result")
 class LogExports:
     """Serves `Export`."""
 
-    def __init__(self, store: LineStore, rejections: Rejections, topic: str, key: str) -> None:
+    def __init__(
+        self, store: LineStore, rejections: RejectionReports, topic: str, key: str
+    ) -> None:
         """``topic`` and ``key`` are templates. Only a partial success is reported to
         ``rejections`` here, because the ports report exports that fail."""
         self._store = store
@@ -75,29 +81,29 @@ class LogExports:
                 "this broker does not accept OTLP logs: otlp.logs.topic is empty",
             )
         with self._store.writer(caller, len(request)) as writer:
-            response = await _Export(self._to_source, writer, request).run()
+            response = await _RunningExport(self._to_source, writer, request).run()
         error = writer.first_error
         if error is not None:
             self._rejections.note_records(caller.address, writer.rejected, error.message)
         return response
 
 
-class _Export(Struct):
+class _RunningExport(Struct):
     """One export in progress."""
 
-    _to_source: Callable[[Resource], tuple[Source, Origin]]
+    _to_source: Callable[[Resource], tuple[LineSource, ResourceFields]]
     _writer: LineWriter
     _request: bytes
     # The records that wait for their conversion, and the target of each entry.
     _piece: list[ScopeRecords] = []
-    _targets: list[Target] = []
+    _targets: list[LineTarget] = []
     _piece_bytes: int = 0
     _warnings: set[str] = set()
     _unknown_field: str = ""
 
     async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
-        layout = Layout()
+        layout = ExportLayout()
         writer = self._writer
         try:
             for _ in layout.scan(memoryview(self._request)):
@@ -129,16 +135,18 @@ class _Export(Struct):
             response.partial_success.error_message = "; ".join(filter(None, messages))
         return response
 
-    async def _target(self, resource: memoryview) -> tuple[Target | ServiceError, Origin]:
+    async def _target(
+        self, resource: memoryview
+    ) -> tuple[LineTarget | ServiceError, ResourceFields]:
         """Return a resource's target or the error that rejects its records, and its core fields."""
         try:
             source, origin = await self._shared(Resource, resource, self._to_source)
         except ServiceError as error:
-            return without_tracebacks(error), Origin()
+            return without_tracebacks(error), ResourceFields()
         return await self._writer.target(source), origin
 
     async def _add_scope(
-        self, target: Target, origin: Origin, layout: Layout, scope: Scope
+        self, target: LineTarget, origin: ResourceFields, layout: ExportLayout, scope: ExportScope
     ) -> None:
         try:
             shared = await self._shared(InstrumentationScope, scope.encoded, fields_of)
@@ -226,7 +234,7 @@ def _converted(
 _cached: Callable[..., tuple[Any, bool]] = lru_cache(maxsize=_CACHED_MAX)(_converted)
 
 
-def _source_of(topic: str, key: str, resource: Resource) -> tuple[Source, Origin]:
+def _source_of(topic: str, key: str, resource: Resource) -> tuple[LineSource, ResourceFields]:
     attributes, origin = headers_and_origin(resource)
-    source = Source.of(topic_of(topic, attributes), key_of(key, attributes), attributes)
+    source = LineSource.of(topic_of(topic, attributes), key_of(key, attributes), attributes)
     return source, origin

@@ -16,7 +16,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.transport.exchange import Request
 from millstream_server.runtime.web.call import WebCall, WebContext
@@ -29,11 +29,13 @@ _PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
 
 
-def routes_of(methods: Mapping[str, str], rejections: Rejections) -> list[Route[WebContext]]:
+def routes_of(methods: Mapping[str, str], rejections: RejectionReports) -> list[Route[WebContext]]:
     """Return the routes that call the gRPC method of each path, and a route for wrong paths."""
 
     def reject(context: WebContext, rejection: HttpError) -> None:
-        _Export(context, rejections).fail(rejection.http_status, Status.of(rejection.error))
+        _ExportTranslation(context, rejections).fail(
+            rejection.http_status, Status.of(rejection.error)
+        )
 
     routes = [
         Route(path, {b"POST": partial(_export, method, rejections)}, reject)
@@ -56,7 +58,7 @@ async def _reject_path(context: WebContext) -> None:
     )
 
 
-async def _export(method: str, rejections: Rejections, context: WebContext) -> None:
+async def _export(method: str, rejections: RejectionReports, context: WebContext) -> None:
     if _content_type(context.request) not in (_PROTOBUF, JSON):
         message = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
@@ -66,14 +68,19 @@ async def _export(method: str, rejections: Rejections, context: WebContext) -> N
         context.fields.append((b"accept-encoding", known))
         message = f"content-encoding must be one of identity, {known.decode()}"
         raise HttpError(415, Reason.INVALID_REQUEST, message)
-    await WebCall(context, method, _Export(context, rejections, ENCODINGS.get(encoding))).run()
+    await WebCall(
+        context, method, _ExportTranslation(context, rejections, ENCODINGS.get(encoding))
+    ).run()
 
 
-class _Export:
+class _ExportTranslation:
     """Implements ``Translation``. The response has the content type of the request."""
 
     def __init__(
-        self, context: WebContext, rejections: Rejections, decompress: Decompress | None = None
+        self,
+        context: WebContext,
+        rejections: RejectionReports,
+        decompress: Decompress | None = None,
     ) -> None:
         self._context = context
         self._peer = context.request.peer

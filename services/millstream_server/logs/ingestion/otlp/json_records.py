@@ -9,33 +9,33 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from millstream_server.logs.ingestion.otlp.log_records import Double, PlainRecord, Scalars
+from millstream_server.logs.ingestion.otlp.log_records import Double, PlainRecord, RecordScalars
 
 # Deeper values may need to be pruned.
 _DEPTH_MAX = 16
 _Count = Annotated[int, Meta(ge=0, lt=2**31)]
 
 
-class _Pair(Struct, forbid_unknown_fields=True, gc=False):
+class _JsonPair(Struct, forbid_unknown_fields=True, gc=False):
     key: str
     value: dict[str, Any]
 
 
-class _Array(Struct, forbid_unknown_fields=True, gc=False):
+class _JsonArray(Struct, forbid_unknown_fields=True, gc=False):
     values: tuple[dict[str, Any], ...] = ()
 
 
-class _Map(Struct, forbid_unknown_fields=True, gc=False):
-    values: tuple[_Pair, ...] = ()
+class _JsonMap(Struct, forbid_unknown_fields=True, gc=False):
+    values: tuple[_JsonPair, ...] = ()
 
 
-class _Record(Struct, rename="camel", forbid_unknown_fields=True, gc=False):
+class _JsonRecord(Struct, rename="camel", forbid_unknown_fields=True, gc=False):
     time_unix_nano: int | str = 0
     observed_time_unix_nano: int | str = 0
     severity_number: _Count = 0
     severity_text: str = ""
     body: dict[str, Any] = {}
-    attributes: tuple[_Pair, ...] = ()
+    attributes: tuple[_JsonPair, ...] = ()
     event_name: str = ""
     trace_id: str = ""
     span_id: str = ""
@@ -43,7 +43,7 @@ class _Record(Struct, rename="camel", forbid_unknown_fields=True, gc=False):
     dropped_attributes_count: _Count = 0
 
 
-_decode = msgspec.json.Decoder(_Record).decode
+_decode = msgspec.json.Decoder(_JsonRecord).decode
 
 
 def usual_record(text: bytes) -> PlainRecord | None:
@@ -54,7 +54,7 @@ def usual_record(text: bytes) -> PlainRecord | None:
         observed_ns = int(record.observed_time_unix_nano)
         if (time_ns | observed_ns) >> 64:
             return None
-        scalars = Scalars(
+        scalars = RecordScalars(
             time_ns,
             observed_ns,
             record.severity_number,
@@ -85,8 +85,8 @@ def _plain(any_value: dict[str, Any], depth: int) -> object:
         case "doubleValue" if type(value) in (float, int):
             return Double(value)
         case "arrayValue" if depth < _DEPTH_MAX:
-            return [_plain(item, depth + 1) for item in msgspec.convert(value, _Array).values]
+            return [_plain(item, depth + 1) for item in msgspec.convert(value, _JsonArray).values]
         case "kvlistValue" if depth < _DEPTH_MAX:
-            pairs = msgspec.convert(value, _Map).values
+            pairs = msgspec.convert(value, _JsonMap).values
             return {pair.key: _plain(pair.value, depth + 1) for pair in pairs}
     raise ValueError(kind)

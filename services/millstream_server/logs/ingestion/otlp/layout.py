@@ -39,17 +39,17 @@ _LOG_RECORD = delimited_tag(2)
 _STEP = (False,) * 127 + (True,)
 
 
-class Scope(Struct, gc=False):
+class ExportScope(Struct, gc=False):
     """A `ScopeLogs` that has records."""
 
     # The encoded resource. All scopes of one `ResourceLogs` have the same object.
     resource: memoryview
     encoded: memoryview
-    # The indexes of its records in ``Layout.begins`` and ``Layout.ends``.
+    # The indexes of its records in ``ExportLayout.begins`` and ``ExportLayout.ends``.
     records: range
 
 
-class Layout:
+class ExportLayout:
     """The parts of one export. They are kept in arrays, because there may be millions of them."""
 
     __slots__ = ("_resource_ends", "_resources", "_scope_ends", "_scopes", "begins", "ends")
@@ -122,7 +122,7 @@ class Layout:
             del scopes[start:]
         return count * (len(scopes) - start)
 
-    def scopes(self) -> Iterator[Scope]:
+    def scopes(self) -> Iterator[ExportScope]:
         """Yield the scopes that ``scan`` found, in their order."""
         resources = memoryview(self._resources)
         scopes = memoryview(self._scopes)
@@ -135,7 +135,7 @@ class Layout:
             while first < resource_stop:
                 scope_end = next(scope_ends)
                 stop = next(scope_ends)
-                yield Scope(resource, scopes[scope_at:scope_end], range(first, stop))
+                yield ExportScope(resource, scopes[scope_at:scope_end], range(first, stop))
                 scope_at = scope_end
                 first = stop
             resource_at = resource_end
@@ -163,7 +163,7 @@ class Layout:
 
 
 def records_in(scope_logs: bytes) -> list[bytes]:
-    """Return the encoded records in a result of ``Layout.scope_logs``."""
+    """Return the encoded records in a result of ``ExportLayout.scope_logs``."""
     return [
         scope_logs[at:end] for tag, at, end in fields(memoryview(scope_logs)) if tag == _LOG_RECORD
     ]

@@ -49,7 +49,7 @@ class Double(float):
 _encode_compactly = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(repr(number))).encode
 
 
-class Scalars(msgspec.Struct, gc=False):
+class RecordScalars(msgspec.Struct, gc=False):
     """The fields of a `LogRecord` other than its body and its attributes."""
 
     time_unix_nano: int
@@ -64,10 +64,10 @@ class Scalars(msgspec.Struct, gc=False):
 
 
 #: A log record, with its body and its attributes in JSON's types.
-PlainRecord = tuple[Scalars | LogRecord, object, dict[str, object]]
+PlainRecord = tuple[RecordScalars | LogRecord, object, dict[str, object]]
 
 
-class Origin(msgspec.Struct, frozen=True):
+class ResourceFields(msgspec.Struct, frozen=True):
     """The core fields that a resource adds to each of its lines, and their text in a line."""
 
     values: Mapping[str, Any] = {}
@@ -91,12 +91,12 @@ def plain_record(record: LogRecord) -> PlainRecord:
     return record, _plain(record.body), _object(record.attributes)
 
 
-def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], Origin]:
+def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], ResourceFields]:
     """Return the attributes of a resource as header values, and the core fields that it adds to
     each of its lines."""
     headers = {pair.key: _header_value(pair.value) for pair in resource.attributes}
     values = _origin(_object(resource.attributes))
-    return headers, Origin(values, _members(values))
+    return headers, ResourceFields(values, _members(values))
 
 
 def fields_of(scope: InstrumentationScope) -> ScopeFields:
@@ -108,7 +108,7 @@ def fields_of(scope: InstrumentationScope) -> ScopeFields:
 
 
 def lines_of(
-    origin: Origin, scope: ScopeFields, bytes_max: int, records: Sequence[PlainRecord]
+    origin: ResourceFields, scope: ScopeFields, bytes_max: int, records: Sequence[PlainRecord]
 ) -> Iterator[tuple[bytes, int, int]]:
     """Yield the JSON line of each record, its time and its observed time.
 

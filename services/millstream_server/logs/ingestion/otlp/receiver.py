@@ -12,7 +12,7 @@ from millstream_protocol.errors import Reason
 from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
 from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH, routes_of
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, always
 from millstream_server.runtime.rpc.account import WRITING
@@ -70,7 +70,7 @@ class OtlpReceiver:
     """Receives OTLP on all listeners of a node."""
 
     def __init__(self, registry: CollectorRegistry, refused: RefusedPeers) -> None:
-        self._rejections = Rejections(registry, refused)
+        self._rejections = RejectionReports(registry, refused)
         self.routes = routes_of(METHODS, self._rejections)
 
     def register(self, table: CallTable) -> None:

@@ -11,7 +11,7 @@ from millstream_server.runtime.rpc.refused_peers import LogLimiter, RefusedPeers
 _log = structlog.get_logger()
 
 
-class Rejections:
+class RejectionReports:
     """Reports the rejected exports and records of all ports of a node."""
 
     def __init__(

@@ -4,19 +4,19 @@ from collections.abc import Awaitable, Callable
 
 from msgspec import msgpack
 
-from millstream_server.logs.ingestion.otlp.conversion import Converted, ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.conversion import ConvertedRecords, ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.log_records import Double
 from millstream_server.runtime.system.worker_process import serve
 
 # The only extension type is ``Double``.
 _encode_task = msgpack.Encoder(enc_hook=lambda number: msgpack.Ext(0, repr(number).encode())).encode
 _TASKS = msgpack.Decoder(tuple[list[ScopeRecords], bool], ext_hook=lambda _, text: Double(text))
-_RESULTS = msgpack.Decoder(Converted)
+_RESULTS = msgpack.Decoder(ConvertedRecords)
 
 
 async def convert_in_worker(
     submit: Callable[[bytes], Awaitable[bytes]], scopes: list[ScopeRecords], are_json: bool
-) -> Converted:
+) -> ConvertedRecords:
     """Call ``convert`` in the worker to which ``submit`` passes the task."""
     return _RESULTS.decode(await submit(_encode_task((scopes, are_json))))
 

@@ -16,10 +16,10 @@ from millstream.transport.connection import shared_buffer
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.ingestion.syslog.framing import (
     MESSAGE_BYTES_MAX,
-    Framer,
     NotSyslogError,
+    SyslogFramer,
 )
-from millstream_server.logs.ingestion.syslog.intake import Intake, Message
+from millstream_server.logs.ingestion.syslog.intake import ReceivedMessage, SyslogIntake
 from millstream_server.logs.ingestion.syslog.tls_session import TlsSession
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.refused_peers import OnRefused
@@ -38,16 +38,16 @@ _KEEPALIVE_INTERVAL_S = 10
 _KEEPALIVE_PROBES = 6
 
 
-class Connection(asyncio.BufferedProtocol):
+class SyslogConnection(asyncio.BufferedProtocol):
     """Calls ``on_made`` when it is established. The port then runs ``serve``, or calls ``drop``."""
 
     def __init__(
         self,
-        intake: Intake,
+        intake: SyslogIntake,
         budget: TimeBudget,
         tls: TlsContext | None,
         handshakes: ConnectionLimiter,
-        on_made: Callable[["Connection"], None],
+        on_made: Callable[["SyslogConnection"], None],
         on_refused: OnRefused,
     ) -> None:
         self._tls = None if tls is None else TlsSession(tls())
@@ -60,7 +60,7 @@ class Connection(asyncio.BufferedProtocol):
         self._on_refused = on_refused
         self._loop = asyncio.get_running_loop()
         self._buffer = shared_buffer(self._loop)
-        self._framer = Framer()
+        self._framer = SyslogFramer()
         self._transport: asyncio.Transport
         self._peer = ""
         self._expiry: CertificateExpiry | None = None
@@ -209,7 +209,7 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
         await self._arrived.wait()
 
-    def _take(self) -> Message | None:
+    def _take(self) -> ReceivedMessage | None:
         framer = self._framer
         before = framer.oversized
         text = framer.take()

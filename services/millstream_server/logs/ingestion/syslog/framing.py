@@ -37,7 +37,7 @@ def trimmed(message: bytes) -> bytes:
     return message.rstrip(b"\r\n\0")
 
 
-class Framer:
+class SyslogFramer:
     """The unprocessed bytes of one connection. The work is linear in their number."""
 
     def __init__(self, bytes_max: int = MESSAGE_BYTES_MAX) -> None:

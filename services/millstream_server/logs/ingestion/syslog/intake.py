@@ -12,9 +12,9 @@ from operator import attrgetter
 
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.syslog.messages import Converted, convert
-from millstream_server.logs.ingestion.syslog.reports import Reports
-from millstream_server.logs.ingestion.writer import LineStore, Source
+from millstream_server.logs.ingestion.syslog.messages import SyslogRecord, convert
+from millstream_server.logs.ingestion.syslog.reports import SyslogReports
+from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import WRITING, Account
 from millstream_server.runtime.rpc.callers import Caller
@@ -23,9 +23,9 @@ from millstream_server.runtime.transport.client_tasks import time_is_up, yield_t
 from millstream_server.security.serving.guard import Guard
 
 #: A message, and the wall time of its arrival in milliseconds.
-Message = tuple[bytes, int]
+ReceivedMessage = tuple[bytes, int]
 #: Removes and returns the next message of a sender; None if there is none now.
-Take = Callable[[], Message | None]
+Take = Callable[[], ReceivedMessage | None]
 
 # A batch fits into one portion of the writer, so that a retry repeats no successful write.
 _BATCH_BYTES = 256 * 1024
@@ -35,14 +35,14 @@ _FIRST_RETRY_MS = 50
 _RETRY_MS_MAX = 1_000
 
 
-class Intake:
+class SyslogIntake:
     """Shared by all syslog ports of a broker."""
 
     def __init__(
         self,
         store: LineStore,
         guard: Guard,
-        reports: Reports,
+        reports: SyslogReports,
         topic: str,
         user: str,
         zone: tzinfo | None,
@@ -76,7 +76,7 @@ class Intake:
     async def store_batch(self, caller: Caller, take: Take) -> bool:
         """Store the next messages of a sender, or return False if there are none. If the call is
         cancelled, it reports all remaining messages as dropped."""
-        batch: list[Converted] = []
+        batch: list[SyslogRecord] = []
         try:
             size = await self._fill(batch, take)
             if batch:
@@ -90,7 +90,7 @@ class Intake:
             self.reports.note_drop("shutdown", caller.host, count, reason)
             raise
 
-    async def _fill(self, batch: list[Converted], take: Take) -> int:
+    async def _fill(self, batch: list[SyslogRecord], take: Take) -> int:
         """Fill a batch, and return the size that was taken, including that of empty messages."""
         size = 0
         while size < self._batch_bytes and (message := take()) is not None:
@@ -115,7 +115,9 @@ class Intake:
                 self._throttled.discard(resumed)
                 account.forget(resumed.set)
 
-    async def _write_with_retries(self, caller: Caller, batch: list[Converted], size: int) -> None:
+    async def _write_with_retries(
+        self, caller: Caller, batch: list[SyslogRecord], size: int
+    ) -> None:
         backoff = Backoff(_FIRST_RETRY_MS, _RETRY_MS_MAX)
         while True:
             try:
@@ -129,11 +131,11 @@ class Intake:
                     self.reports.note_delay(error.message)
             await asyncio.sleep(backoff.next_s())
 
-    async def _write(self, caller: Caller, batch: list[Converted], size: int) -> None:
+    async def _write(self, caller: Caller, batch: list[SyslogRecord], size: int) -> None:
         host = caller.host.encode()
         with self._store.writer(caller, size) as writer:
             for names_host, group in groupby(batch, attrgetter("names_host")):
-                source = Source.of(self._topic, host, {} if names_host else {"host": host})
+                source = LineSource.of(self._topic, host, {} if names_host else {"host": host})
                 target = await writer.target(source)
                 if isinstance(target, ServiceError):
                     raise target

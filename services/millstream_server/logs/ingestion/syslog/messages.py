@@ -18,7 +18,7 @@ AHEAD_MS_MAX = 60_000
 _NS_PER_MS = 1_000_000
 
 
-class Converted(NamedTuple):
+class SyslogRecord(NamedTuple):
     """The parts of a record that depend on the message."""
 
     value: bytes
@@ -26,13 +26,13 @@ class Converted(NamedTuple):
     names_host: bool
 
 
-def convert(message: bytes, arrival_ms: int, zone: tzinfo | None) -> Converted:
+def convert(message: bytes, arrival_ms: int, zone: tzinfo | None) -> SyslogRecord:
     """Convert a message. ``zone`` is that of times without one, or None if it is not known."""
     text = decode(message, UTF_8)
     layer = unwrap(text)
     fields = layer.fields if layer else {}
     timestamp_ms = _timestamp_ms(fields.get("time"), arrival_ms, zone)
-    return Converted(text.encode(), timestamp_ms, bool(fields.get("host")))
+    return SyslogRecord(text.encode(), timestamp_ms, bool(fields.get("host")))
 
 
 def _timestamp_ms(stated: object, arrival_ms: int, zone: tzinfo | None) -> int:

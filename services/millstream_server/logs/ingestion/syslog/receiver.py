@@ -2,7 +2,7 @@
 
 import asyncio
 
-from millstream_server.logs.ingestion.syslog.intake import Intake
+from millstream_server.logs.ingestion.syslog.intake import SyslogIntake
 from millstream_server.logs.ingestion.syslog.tcp import TcpPort
 from millstream_server.logs.ingestion.syslog.udp import UdpPort
 
@@ -15,9 +15,9 @@ class SyslogReceiver:
 
     def __init__(self) -> None:
         self.ports: list[TcpPort | UdpPort] = []
-        self._intake: Intake | None = None
+        self._intake: SyslogIntake | None = None
 
-    def start(self, intake: Intake) -> None:
+    def start(self, intake: SyslogIntake) -> None:
         """Start to receive messages."""
         self._intake = intake
         for port in self.ports:

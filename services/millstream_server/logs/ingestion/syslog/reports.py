@@ -13,7 +13,7 @@ _log = structlog.get_logger()
 Cause = Literal["buffer_full", "kernel", "rejected", "shutdown", "too_large"]
 
 
-class Reports:
+class SyslogReports:
     """The metrics and log lines of all syslog ports of a node."""
 
     def __init__(self, registry: CollectorRegistry) -> None:

@@ -4,8 +4,8 @@ import asyncio
 from functools import partial
 from operator import attrgetter
 
-from millstream_server.logs.ingestion.syslog.connection import Connection
-from millstream_server.logs.ingestion.syslog.intake import Intake
+from millstream_server.logs.ingestion.syslog.connection import SyslogConnection
+from millstream_server.logs.ingestion.syslog.intake import SyslogIntake
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.transport.client_tasks import start_client_task
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
@@ -39,15 +39,15 @@ class TcpPort:
         self._budget = budget
         self._on_refused = on_refused
         # A closed connection counts until its messages are stored, because they hold memory.
-        self._connections: set[Connection] = set()
+        self._connections: set[SyslogConnection] = set()
         #: The tasks that store messages.
         self.tasks: set[asyncio.Task[None]] = set()
 
-    def start(self, intake: Intake) -> None:
+    def start(self, intake: SyslogIntake) -> None:
         """Start to accept connections."""
         self._listener.start(
             partial(
-                Connection,
+                SyslogConnection,
                 intake,
                 self._budget,
                 self._tls,
@@ -74,7 +74,7 @@ class TcpPort:
         for connection in self._connections:
             connection.drop("the node is stopping, so any messages that it has not read are lost")
 
-    def _admit(self, intake: Intake, connection: Connection) -> None:
+    def _admit(self, intake: SyslogIntake, connection: SyslogConnection) -> None:
         if len(self._connections) >= self._connections_max:
             reason = f"syslog.max.connections={self._connections_max} is reached"
             idlest = max(self._connections, key=attrgetter("idle_s"))
@@ -88,7 +88,7 @@ class TcpPort:
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
 
-    async def _serve(self, intake: Intake, connection: Connection) -> None:
+    async def _serve(self, intake: SyslogIntake, connection: SyslogConnection) -> None:
         try:
             with intake.reports.connections.track_inprogress():
                 await connection.serve()

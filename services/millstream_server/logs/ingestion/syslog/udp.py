@@ -14,7 +14,7 @@ from typing import Any
 from msgspec import Struct
 
 from millstream_server.logs.ingestion.syslog.framing import trimmed
-from millstream_server.logs.ingestion.syslog.intake import Intake, Message
+from millstream_server.logs.ingestion.syslog.intake import ReceivedMessage, SyslogIntake
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.system.platform import dropped_datagrams
 from millstream_server.runtime.transport.client_tasks import start_client_task
@@ -32,10 +32,10 @@ _KERNEL_CHECK_S = 1.0
 _KERNEL_COUNTER_MODULUS = 2**32
 
 
-class _Queue(Struct):
+class _SenderQueue(Struct):
     """The messages of one sender."""
 
-    messages: deque[Message]
+    messages: deque[ReceivedMessage]
     #: The memory that the sender uses, and the part of it in the batch that is being written.
     held_bytes: int = 0
     taken_bytes: int = 0
@@ -53,18 +53,18 @@ class UdpPort:
         self._loop = asyncio.get_running_loop()
         self._buffer_bytes = buffer_bytes
         self._held_bytes = 0
-        self._queues: dict[str, _Queue] = {}
+        self._queues: dict[str, _SenderQueue] = {}
         # Source addresses can be forged, so all senders count as one client. Reading has a share of
         # its own, because the kernel's buffer is small.
         self._reading = budget.new_share()
         self._writing = budget.new_share()
         self._kernel_drops = 0
         self._timer: asyncio.TimerHandle | None = None
-        self._intake: Intake
+        self._intake: SyslogIntake
         #: The tasks that store messages.
         self.tasks: set[asyncio.Task[None]] = set()
 
-    def start(self, intake: Intake) -> None:
+    def start(self, intake: SyslogIntake) -> None:
         """Start to read datagrams."""
         self._intake = intake
         intake.reports.buffered.set_function(lambda: self._held_bytes)
@@ -127,7 +127,7 @@ class UdpPort:
 
     def _enqueue(self, text: bytes, address: tuple[Any, ...]) -> None:
         host = address[0]
-        queue = self._queues.get(host) or _Queue(deque())
+        queue = self._queues.get(host) or _SenderQueue(deque())
         is_new = not queue.held_bytes
         size = len(text) + _MESSAGE_OVERHEAD_BYTES + is_new * _SENDER_OVERHEAD_BYTES
         # A sender may hold as much as remains free, which leaves space for the others.
@@ -145,12 +145,12 @@ class UdpPort:
             self.tasks.add(task)
             task.add_done_callback(self.tasks.discard)
 
-    def _hold(self, queue: _Queue, size: int) -> None:
+    def _hold(self, queue: _SenderQueue, size: int) -> None:
         queue.held_bytes += size
         self._held_bytes += size
 
-    async def _drain(self, queue: _Queue, address: tuple[Any, ...]) -> None:
-        def take() -> Message | None:
+    async def _drain(self, queue: _SenderQueue, address: tuple[Any, ...]) -> None:
+        def take() -> ReceivedMessage | None:
             if not queue.messages:
                 return None
             text, arrival_ms = queue.messages.popleft()

@@ -47,7 +47,7 @@ async def _post(method: str, context: WebContext) -> None:
     if encoding not in _ENCODINGS:
         context.fields.append((b"accept-encoding", b", ".join(_ENCODINGS)))
         raise HttpError(415, Reason.INVALID_REQUEST, "content-encoding must be gzip or zstd")
-    translation = _Upload(context, is_compressed=encoding != b"identity")
+    translation = _UploadTranslation(context, is_compressed=encoding != b"identity")
     length = fields.get(b"content-length", b"")[:_LENGTH_DIGITS_MAX]
     if length.isdigit() and int(length) > BODY_BYTES_MAX:  # curl has not sent the body yet
         translation.end(Status.of(too_large(_BODY_LIMIT)))
@@ -55,7 +55,7 @@ async def _post(method: str, context: WebContext) -> None:
         await WebCall(context, method, translation).run()
 
 
-class _Upload:
+class _UploadTranslation:
     """Implements ``Translation``. Errors have the format of Connect."""
 
     def __init__(self, context: WebContext, *, is_compressed: bool) -> None:

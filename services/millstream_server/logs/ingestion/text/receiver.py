@@ -7,7 +7,7 @@ from millstream_server.logs.ingestion.text.http_endpoint import LINES_PATH, rout
 from millstream_server.logs.ingestion.text.servicer import UploadServicer
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 
 _METHOD = "WriteLines"
 TEXT_UPLOAD_SERVICE = line_service_with(
@@ -18,7 +18,7 @@ TEXT_UPLOAD_SERVICE = line_service_with(
 class TextReceiver:
     """Receives uploads on all listeners of a node. Implements ``ProtocolReceiver``."""
 
-    def __init__(self, registry: CollectorRegistry, decoder: Converter) -> None:
+    def __init__(self, registry: CollectorRegistry, decoder: ThreadedConverter) -> None:
         self._registry = registry
         self._decoder = decoder
         self.routes = [route_of(TEXT_UPLOAD_SERVICE.path(_METHOD))]

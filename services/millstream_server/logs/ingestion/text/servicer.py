@@ -15,11 +15,11 @@ from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryR
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
-from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
+from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 
 # The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
 _SLICE_BYTES = 2 * 1024
@@ -32,7 +32,9 @@ _ENTRY_BYTES_MIN = 256
 class UploadServicer:
     """Serves `WriteLines`."""
 
-    def __init__(self, store: LineStore, decoder: Converter, registry: CollectorRegistry) -> None:
+    def __init__(
+        self, store: LineStore, decoder: ThreadedConverter, registry: CollectorRegistry
+    ) -> None:
         self._store = store
         self._decoder = decoder
         entries = Counter(
@@ -57,14 +59,14 @@ class UploadServicer:
         with self._store.writer(caller, 3 * len(body) + len(text)) as writer:
             # The table of calls has charged only the compressed size.
             caller.account.charge(BYTES_IN, max(0, len(text) - len(body)))
-            writing = _Writing(writer, request, request.host or caller.host)
+            writing = _RunningUpload(writer, request, request.host or caller.host)
             response = await writing.run(text, zone, self._store.clock.wall_ms())
         self._stored.inc(response.stored)
         self._rejected.inc(response.rejected)
         return response
 
 
-class _Writing:
+class _RunningUpload:
     """One upload in progress."""
 
     def __init__(self, writer: LineWriter, request: WriteLinesRequest, host: str) -> None:
@@ -101,8 +103,8 @@ class _Writing:
             splits=reader.splits,
         )
 
-    async def _target(self, own_headers: Headers) -> Target:
-        source = Source.of(self._topic, self._key, {**dict(own_headers), **self._headers})
+    async def _target(self, own_headers: Headers) -> LineTarget:
+        source = LineSource.of(self._topic, self._key, {**dict(own_headers), **self._headers})
         target = await self._writer.target(source)
         if isinstance(target, ServiceError):
             raise target

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 
 
-class Sample(NamedTuple):
+class FormatSample(NamedTuple):
     """A line, with its level and some of its fields. The tests and the reference use it."""
 
     text: str
@@ -20,7 +20,7 @@ class Format(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     title: str
-    samples: tuple[Sample, ...]
+    samples: tuple[FormatSample, ...]
     #: The message is another program's line, whose level and fields come first.
     is_wrapper: bool = False
     #: Lower-case text that every such line contains, and few other lines do. ``0`` stands for any

@@ -3,7 +3,13 @@
 
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import QUOTED
-from millstream_server.logs.line.formats.rows import Codes, Format, JsonFormat, Sample, TextFormat
+from millstream_server.logs.line.formats.rows import (
+    Codes,
+    Format,
+    FormatSample,
+    JsonFormat,
+    TextFormat,
+)
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 from millstream_server.logs.line.formats.times import TIME_SYNTAX
 
@@ -68,7 +74,9 @@ FORMATS: tuple[Format, ...] = (
             "exception": ("exc_info",),
         },
         samples=(
-            Sample(f'{{"timestamp":"{_TIME}","level":"error","event":"no stock"}}', "error", _CORE),
+            FormatSample(
+                f'{{"timestamp":"{_TIME}","level":"error","event":"no stock"}}', "error", _CORE
+            ),
         ),
     ),
     JsonFormat(
@@ -87,7 +95,7 @@ FORMATS: tuple[Format, ...] = (
         },
         trace_key="text",
         samples=(
-            Sample(
+            FormatSample(
                 '{"text": "no stock\\nKeyError: 7\\n", "record": {"exception": {"type": '
                 '"KeyError"}, "extra": {"status": 502}, "function": "pay", "level": {"name": '
                 '"ERROR"}, "line": 3, "message": "no stock", "name": "cart", "process": {"id": 7}, '
@@ -114,7 +122,7 @@ FORMATS: tuple[Format, ...] = (
             "exception": ("exception.stacktrace",),
         },
         numbers={"severity_number": {str(code + 1): _SIX_LEVELS[code // 4] for code in range(24)}},
-        samples=(Sample('{"message":"no stock","severity_number":17}', "error", _MESSAGE),),
+        samples=(FormatSample('{"message":"no stock","severity_number":17}', "error", _MESSAGE),),
     ),
     JsonFormat(
         name="pino",
@@ -122,12 +130,12 @@ FORMATS: tuple[Format, ...] = (
         names={"host": ("hostname",), "exception": ("err.stack",)},
         numbers={"level": {str(10 * code): name for code, name in enumerate(_SIX_LEVELS, 1)}},
         samples=(
-            Sample(
+            FormatSample(
                 '{"level":50,"time":1769860800123,"msg":"no stock","err":{"stack":"at pay"}}',
                 "error",
                 {**_MESSAGE, "exception": "at pay"},
             ),
-            Sample(
+            FormatSample(
                 f'{{"hostname":"web","level":40,"msg":"no stock","time":"{_TIME}","v":0}}',
                 "warning",
                 {**_CORE, "host": "web"},
@@ -141,12 +149,12 @@ FORMATS: tuple[Format, ...] = (
         keys=("@fields",),
         lifted={"*": ("@fields",)},
         samples=(
-            Sample(
+            FormatSample(
                 '{"@fields":{"level":"error","status":502},"@message":"no stock"}',
                 "error",
                 {**_MESSAGE, "status": "502", "@fields.status": "502"},
             ),
-            Sample(
+            FormatSample(
                 '{"level":"error","message":"no stock","stack":"Error: tea\\n    at pay"}',
                 "error",
                 {**_MESSAGE, "exception": "Error: tea\n    at pay"},
@@ -158,13 +166,17 @@ FORMATS: tuple[Format, ...] = (
         title="zap, zerolog, slog and logrus",
         names={"time": ("ts",), "level": ("lvl",), "exception": ("stacktrace",)},
         samples=(
-            Sample(
+            FormatSample(
                 '{"level":"dpanic","ts":1769860800.123,"msg":"no stock","stacktrace":"main.pay"}',
                 "critical",
                 {"time": "1769860800.123", "exception": "main.pay"},
             ),
-            Sample('{"level":"warn","time":1769860800,"message":"no stock"}', "warning", _MESSAGE),
-            Sample(f'{{"time":"{_TIME}","level":"ERROR+4","msg":"no stock"}}', "error", _CORE),
+            FormatSample(
+                '{"level":"warn","time":1769860800,"message":"no stock"}', "warning", _MESSAGE
+            ),
+            FormatSample(
+                f'{{"time":"{_TIME}","level":"ERROR+4","msg":"no stock"}}', "error", _CORE
+            ),
         ),
     ),
     JsonFormat(
@@ -183,9 +195,9 @@ FORMATS: tuple[Format, ...] = (
         default_level="info",
         mark="@t",
         samples=(
-            Sample(f'{{"@t":"{_TIME}","@mt":"no stock","@l":"Error"}}', "error", _CORE),
-            Sample(f'{{"@t":"{_TIME}","@m":"no stock"}}', "info", _CORE),
-            Sample(
+            FormatSample(f'{{"@t":"{_TIME}","@mt":"no stock","@l":"Error"}}', "error", _CORE),
+            FormatSample(f'{{"@t":"{_TIME}","@m":"no stock"}}', "info", _CORE),
+            FormatSample(
                 f'{{"Timestamp":"{_TIME}","Level":"Verbose","MessageTemplate":"no stock"}}',
                 "trace",
                 _CORE,
@@ -197,7 +209,7 @@ FORMATS: tuple[Format, ...] = (
         title=".NET",
         names={"level": ("LogLevel",), "message": ("Message",), "logger": ("Category",)},
         samples=(
-            Sample(
+            FormatSample(
                 '{"EventId":0,"LogLevel":"Error","Category":"Cart","Message":"no stock"}',
                 "error",
                 {**_MESSAGE, "logger": "Cart"},
@@ -209,7 +221,7 @@ FORMATS: tuple[Format, ...] = (
         title="Monolog",
         names={"level": ("level_name",), "time": ("datetime",)},
         samples=(
-            Sample(
+            FormatSample(
                 f'{{"message":"no stock","level":400,"level_name":"ERROR","datetime":"{_TIME}"}}',
                 "error",
                 _CORE,
@@ -228,7 +240,7 @@ FORMATS: tuple[Format, ...] = (
             "span_id": ("spanId",),
         },
         samples=(
-            Sample(
+            FormatSample(
                 f'{{"@timestamp":"{_TIME}","message":"no stock",'
                 '"logger_name":"Cart","level":"WARN"}',
                 "warning",
@@ -247,7 +259,7 @@ FORMATS: tuple[Format, ...] = (
             "span_id": ("span.id",),
         },
         samples=(
-            Sample(
+            FormatSample(
                 f'{{"@timestamp":"{_TIME}","log.level":"ERROR","message":"no stock"}}',
                 "error",
                 _CORE,
@@ -273,7 +285,7 @@ FORMATS: tuple[Format, ...] = (
             *("_SOURCE_REALTIME_TIMESTAMP", "SYSLOG_TIMESTAMP", "SYSLOG_FACILITY", "_TRANSPORT"),
         ),
         samples=(
-            Sample(
+            FormatSample(
                 '{"PRIORITY":"3","SYSLOG_IDENTIFIER":"cart","MESSAGE":"no stock"}',
                 "error",
                 {**_MESSAGE, "service": "cart"},
@@ -286,7 +298,7 @@ FORMATS: tuple[Format, ...] = (
         is_wrapper=True,
         keys=("log", "stream"),
         samples=(
-            Sample(
+            FormatSample(
                 f'{{"log":"no stock\\n","stream":"stderr","time":"{_TIME}"}}',
                 None,
                 {**_CORE, "stream": "stderr"},
@@ -300,7 +312,7 @@ FORMATS: tuple[Format, ...] = (
         mark=" std",
         pattern=rf"(?P<time>{_ISO}) (?P<stream>stdout|stderr) (?P<logtag>[PF])(?: |\Z)",
         routine=("logtag",),
-        samples=(Sample(f"{_TIME} stderr F no stock", None, {**_CORE, "stream": "stderr"}),),
+        samples=(FormatSample(f"{_TIME} stderr F no stock", None, {**_CORE, "stream": "stderr"}),),
     ),
     TextFormat(
         name="kubectl",
@@ -308,8 +320,8 @@ FORMATS: tuple[Format, ...] = (
         is_wrapper=True,
         pattern=rf"\[pod/(?P<pod>[\w.-]++)/(?P<container>[\w.-]++)\] |(?P<time>{_NANOSECONDS}) ",
         samples=(
-            Sample("[pod/cart-7d9f/app] no stock", None, {**_MESSAGE, "pod": "cart-7d9f"}),
-            Sample("2026-01-31T12:00:00.123456789Z no stock", None, _MESSAGE),
+            FormatSample("[pod/cart-7d9f/app] no stock", None, {**_MESSAGE, "pod": "cart-7d9f"}),
+            FormatSample("2026-01-31T12:00:00.123456789Z no stock", None, _MESSAGE),
         ),
     ),
     TextFormat(
@@ -322,8 +334,8 @@ FORMATS: tuple[Format, ...] = (
         r"|(?P<service2>[a-zA-Z][\w.-]*+))"
         r" ++\|(?: |\Z)",
         samples=(
-            Sample("cart-1  | no stock", None, {**_MESSAGE, "service": "cart"}),
-            Sample("cart    | no stock", None, {"service": "cart", "container": "cart"}),
+            FormatSample("cart-1  | no stock", None, {**_MESSAGE, "service": "cart"}),
+            FormatSample("cart    | no stock", None, {"service": "cart", "container": "cart"}),
         ),
     ),
     TextFormat(
@@ -336,7 +348,7 @@ FORMATS: tuple[Format, ...] = (
         codes=_PRIORITY,
         routine=("priority", "tzKnown", "isSynced", "syncAccuracy"),
         samples=(
-            Sample(
+            FormatSample(
                 f'<11>1 {_TIME} web cart 7 - [order@1 item="tea"] no stock',
                 "error",
                 {**_CORE, "host": "web", "service": "cart", "pid": "7", "item": "tea"},
@@ -358,13 +370,13 @@ FORMATS: tuple[Format, ...] = (
         codes=_PRIORITY,
         routine=("priority",),
         samples=(
-            Sample(
+            FormatSample(
                 "<28>Jan 31 12:00:00 web cart[7]: no stock",
                 "warning",
                 {**_MESSAGE, "host": "web", "service": "cart", "pid": "7"},
             ),
-            Sample("<131>Jan 31 12:00:00 cart[7]: no stock", "error", {"service": "cart"}),
-            Sample(f"{_TIME} web cart[7]: no stock", None, {**_CORE, "service": "cart"}),
+            FormatSample("<131>Jan 31 12:00:00 cart[7]: no stock", "error", {"service": "cart"}),
+            FormatSample(f"{_TIME} web cart[7]: no stock", None, {**_CORE, "service": "cart"}),
         ),
     ),
     TextFormat(
@@ -380,13 +392,15 @@ FORMATS: tuple[Format, ...] = (
         codes=_STATUS,
         routine=_IN_REQUEST,
         samples=(
-            Sample(
+            FormatSample(
                 '10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart?id=7 HTTP/1.1" 502 157 "-" '
                 '"curl/8.5.0"',
                 "error",
                 {**_ACCESS, "query": "id=7", "bytes": "157", "user_agent": "curl/8.5.0"},
             ),
-            Sample('::1 - kim [31/Jan/2026:13:00:00 +0100] "-" 408 -', "warning", {"user": "kim"}),
+            FormatSample(
+                '::1 - kim [31/Jan/2026:13:00:00 +0100] "-" 408 -', "warning", {"user": "kim"}
+            ),
         ),
     ),
     TextFormat(
@@ -399,7 +413,7 @@ FORMATS: tuple[Format, ...] = (
         codes=_STATUS,
         routine=(*_IN_REQUEST, "client_port"),
         samples=(
-            Sample(
+            FormatSample(
                 'INFO:     10.0.0.7:50312 - "GET /cart HTTP/1.1" 502 Bad Gateway', "error", _ACCESS
             ),
         ),
@@ -421,13 +435,13 @@ FORMATS: tuple[Format, ...] = (
         codes=_STATUS,
         routine=(*_IN_REQUEST, "client_port", "connection_counts", "queue_lengths"),
         samples=(
-            Sample(
+            FormatSample(
                 "10.0.0.7:50312 [31/Jan/2026:12:00:00.123] web shop/cart1 0/0/1/-1/12 502 217 - - "
                 'SH-- 1/1/0/0/0 0/0 "GET /cart?id=7 HTTP/1.1"',
                 "error",
                 {**_ACCESS, "backend": "shop", "server": "cart1", "duration_ms": "12"},
             ),
-            Sample(
+            FormatSample(
                 "::1:50312 [31/Jan/2026:12:00:00.123] web~ shop/<NOSRV> 0/-1/-1/-1/+0 403 +49 - - "
                 'PR-- 1/1/0/0/0 0/0 {curl/8.5.0} "GET https://shop/cart?id=',
                 "warning",
@@ -447,7 +461,7 @@ FORMATS: tuple[Format, ...] = (
         r'(?:, referrer: "(?P<referer>[^"]*+)")?(?P<rest>.*))?',
         routine=("protocol",),
         samples=(
-            Sample(
+            FormatSample(
                 "2026/01/31 12:00:00 [error] 7#7: *3 no stock, client: 10.0.0.7, server: _, "
                 'request: "GET /cart HTTP/1.1", host: "shop"',
                 "error",
@@ -465,7 +479,7 @@ FORMATS: tuple[Format, ...] = (
         r"(?:(?=[^\[\n]{0,200}+\[client (?P<client>[^\]\s]{1,64}?)(?::\d++)?\]))?"
         r"(?:\[client [^\]\s]{1,64}\] )?",
         samples=(
-            Sample(
+            FormatSample(
                 "[Sat Jan 31 12:00:00.123456 2026] [proxy:error] [pid 7:tid 9] "
                 "[client 10.0.0.7:50312] no stock",
                 "error",
@@ -486,17 +500,17 @@ FORMATS: tuple[Format, ...] = (
         codes=Codes("_code", {"info": "LOG"}, "%s:  "),
         routine=("duration_ms",),
         samples=(
-            Sample(
+            FormatSample(
                 "2026-01-31 12:00:00.123 UTC [7] kim@shop ERROR:  no stock",
                 "error",
                 {**_MESSAGE, "pid": "7", "user": "kim", "database": "shop"},
             ),
-            Sample(
+            FormatSample(
                 "2026-01-31 13:00:00.123 CET [7] LOG:  duration: 912.5 ms",
                 "info",
                 {"duration_ms": "912.5"},
             ),
-            Sample(
+            FormatSample(
                 "2026-01-31 12:00:00.123 UTC [7] STATEMENT:  SELECT 1", None, {"part": "STATEMENT"}
             ),
         ),
@@ -510,12 +524,12 @@ FORMATS: tuple[Format, ...] = (
         r"(?:\[(?P<code>MY-\d++)\] \[(?P<logger>\w++)\] )?",
         codes=Codes("_code", {"info": "Note|System"}, r"\[%s\]"),
         samples=(
-            Sample(
+            FormatSample(
                 f"{_TIME} 0 [ERROR] [MY-012574] [InnoDB] no stock",
                 "error",
                 {**_CORE, "code": "MY-012574", "logger": "InnoDB"},
             ),
-            Sample("2026-01-31 12:00:00 0 [Note] no stock", "info", _MESSAGE),
+            FormatSample("2026-01-31 12:00:00 0 [Note] no stock", "info", _MESSAGE),
         ),
     ),
     TextFormat(
@@ -531,9 +545,15 @@ FORMATS: tuple[Format, ...] = (
             r"\.\d\d\d %s",
         ),
         samples=(
-            Sample("7:M 31 Jan 2026 12:00:00.123 # no stock", "warning", {**_MESSAGE, "role": "M"}),
-            Sample("7:M 31 Jan 2026 12:00:00.123 # Failed listening on port 6379", "error", {}),
-            Sample("7:M 31 Jan 2026 12:00:00.123 # Can't save in background: fork", "error", {}),
+            FormatSample(
+                "7:M 31 Jan 2026 12:00:00.123 # no stock", "warning", {**_MESSAGE, "role": "M"}
+            ),
+            FormatSample(
+                "7:M 31 Jan 2026 12:00:00.123 # Failed listening on port 6379", "error", {}
+            ),
+            FormatSample(
+                "7:M 31 Jan 2026 12:00:00.123 # Can't save in background: fork", "error", {}
+            ),
         ),
     ),
     TextFormat(
@@ -544,7 +564,7 @@ FORMATS: tuple[Format, ...] = (
         r"(?P<pid>\d++) (?P<caller>[^\s\]]++)\] ?",
         codes=Codes("_code", _LETTERS, r"%s\d{4,8} \d\d:"),
         samples=(
-            Sample(
+            FormatSample(
                 "E0131 12:00:00.123456       7 cart.go:42] no stock",
                 "error",
                 {**_MESSAGE, "caller": "cart.go:42"},
@@ -560,7 +580,7 @@ FORMATS: tuple[Format, ...] = (
         r"(?:(?P<message>[^\t\n]++)(?:\t(?P<_json>\{[^\n]*+))?"
         r"(?:\n(?P<exception>\S++\r?\n\t.*+))?\Z)?",
         samples=(
-            Sample(
+            FormatSample(
                 f'{_TIME}\tERROR\tshop/cart.go:42\tno stock\t{{"status": 502}}\n'
                 "main.pay\n\t/shop/cart.go:42",
                 "error",
@@ -571,7 +591,7 @@ FORMATS: tuple[Format, ...] = (
                     "exception": "main.pay\n\t/shop/cart.go:42",
                 },
             ),
-            Sample(
+            FormatSample(
                 f"{_TIME}\tinfo\tshop\tcart.go:42\tno stock", "info", {**_CORE, "logger": "shop"}
             ),
         ),
@@ -586,10 +606,14 @@ FORMATS: tuple[Format, ...] = (
         r"|(?P<level3>Warning|Notice)|(?P<_code>Deprecated)): ++",
         codes=Codes("_code", {"notice": "Deprecated"}, "php %s"),
         samples=(
-            Sample("[31-Jan-2026 12:00:00 UTC] PHP Fatal error:  no stock", "critical", _MESSAGE),
-            Sample("[31-Jan-2026 12:00:00 Europe/London] PHP Warning:  no stock", "warning", {}),
-            Sample("PHP Parse error:  no stock", "error", _MESSAGE),
-            Sample("PHP Deprecated:  no stock", "notice", _MESSAGE),
+            FormatSample(
+                "[31-Jan-2026 12:00:00 UTC] PHP Fatal error:  no stock", "critical", _MESSAGE
+            ),
+            FormatSample(
+                "[31-Jan-2026 12:00:00 Europe/London] PHP Warning:  no stock", "warning", {}
+            ),
+            FormatSample("PHP Parse error:  no stock", "error", _MESSAGE),
+            FormatSample("PHP Deprecated:  no stock", "notice", _MESSAGE),
         ),
     ),
     TextFormat(
@@ -599,7 +623,9 @@ FORMATS: tuple[Format, ...] = (
         pattern=r"(?P<time>\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) ++(?P<pid>\d++) ++(?P<thread>\d++) "
         r"(?P<_code>[VDIWEF]) (?:(?P<logger>[^\s:]++) *+: )?",
         codes=Codes("_code", {"trace": "V", **_LETTERS}, r"\.\d\d\d +\d+ +\d+ %s "),
-        samples=(Sample("01-31 12:00:00.123     7     9 E Cart: no stock", "error", _MESSAGE),),
+        samples=(
+            FormatSample("01-31 12:00:00.123     7     9 E Cart: no stock", "error", _MESSAGE),
+        ),
     ),
     TextFormat(
         name="celery",
@@ -610,7 +636,7 @@ FORMATS: tuple[Format, ...] = (
         r"(?:(?=(?:Task )?(?P<task>[\w.]++)\[(?P<task_id>[\w-]{36})\]))?",
         routine=("task", "task_id"),
         samples=(
-            Sample(
+            FormatSample(
                 "[2026-01-31 12:00:00,123: ERROR/MainProcess] no stock",
                 "error",
                 {**_MESSAGE, "process": "MainProcess"},
@@ -623,7 +649,7 @@ FORMATS: tuple[Format, ...] = (
         pattern=r"(?:(?P<level>trce|dbug|info|warn|crit)|(?P<_code>fail)): "
         r"(?P<logger>[\w.]++)\[\d++\]\s*+",
         codes=Codes("_code", {"error": "fail"}, "%s: ", mark="fail: "),
-        samples=(Sample("fail: Shop.Cart[0]\n      no stock", "error", _MESSAGE),),
+        samples=(FormatSample("fail: Shop.Cart[0]\n      no stock", "error", _MESSAGE),),
     ),
     TextFormat(
         name="python-traceback",
@@ -632,7 +658,7 @@ FORMATS: tuple[Format, ...] = (
         pattern=r"(?=(?: *+\+ Exception Group )?(?P<_code>Traceback) \(most recent call last\):)",
         codes=Codes("_code", {"error": "Traceback"}, r"%s \(most"),
         samples=(
-            Sample(
+            FormatSample(
                 'Traceback (most recent call last):\n  File "cart.py", line 3\nEmpty: tea',
                 "error",
                 {},
@@ -648,7 +674,7 @@ FORMATS: tuple[Format, ...] = (
         r"(?=.*?(?P<_code>[eE]xception))",
         codes=Codes("_code", {"error": "[eE]xception"}, r'%s(?!\\*":)'),
         samples=(
-            Sample(
+            FormatSample(
                 'Exception in thread "main" shop.NoStock\n\tat Cart.pay(Cart.java:3)', "error", {}
             ),
         ),
@@ -657,13 +683,13 @@ FORMATS: tuple[Format, ...] = (
         name="error",
         title="Uncaught errors of JavaScript, Java and Python",
         pattern=r"(?=(?:[\w.$]++(?<=\w(?P<level>Error))|fatal (?P<level2>error))(?: \[\w++\])?: )",
-        samples=(Sample("TypeError: no stock\n    at pay (cart.js:3:9)", "error", {}),),
+        samples=(FormatSample("TypeError: no stock\n    at pay (cart.js:3:9)", "error", {}),),
     ),
     TextFormat(
         name="node",
         title="Crashes of Node.js",
         pattern=r"(?=(?:/|node:|file:)(?:[^\n]*+\n){2}[ \t]*+\^++\n++\w*?(?P<level>Error)\b)",
-        samples=(Sample("/cart.js:3\npay()\n^\n\nTypeError: no stock", "error", {}),),
+        samples=(FormatSample("/cart.js:3\npay()\n^\n\nTypeError: no stock", "error", {}),),
     ),
     TextFormat(
         name="java-util-logging",
@@ -671,7 +697,7 @@ FORMATS: tuple[Format, ...] = (
         pattern=r"(?P<time>[A-Z][a-z]{2} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M) "
         rf"(?P<logger>\S++)(?: \S++)?\r?\n(?P<level>{_UPPER}): ",
         samples=(
-            Sample(
+            FormatSample(
                 "Jan 31, 2026 12:00:00 PM shop.Cart pay\nSEVERE: no stock",
                 "error",
                 _MESSAGE | {"time": "Jan 31, 2026 12:00:00 PM"},
@@ -684,7 +710,7 @@ FORMATS: tuple[Format, ...] = (
         mark="panic",
         pattern=r"(?=(?:thread '[^'\n]*+' (?:\(\d++\) )?)?(?P<_code>panic)(?:: |ked at ))",
         codes=Codes("_code", {"error": "panic"}, "%s"),
-        samples=(Sample("panic: no stock\n\ngoroutine 1 [running]:", "error", {}),),
+        samples=(FormatSample("panic: no stock\n\ngoroutine 1 [running]:", "error", {}),),
     ),
     TextFormat(
         name="level-first",
@@ -692,8 +718,8 @@ FORMATS: tuple[Format, ...] = (
         pattern=rf"(?:(?={_UPPER}|\w++:)|\[ ?(?=\w++ *+\]))(?P<level>{_LEVEL}){_LEVEL_END}"
         rf"(?::(?P<logger>[\w.]++):|{_AFTER_LEVEL}(?:\[?(?P<time>{TIME_SYNTAX})\]?{_GAP})?)",
         samples=(
-            Sample("ERROR:shop.cart:no stock", "error", {**_MESSAGE, "logger": "shop.cart"}),
-            Sample(f"[warn] {_TIME} no stock", "warning", _CORE),
+            FormatSample("ERROR:shop.cart:no stock", "error", {**_MESSAGE, "logger": "shop.cart"}),
+            FormatSample(f"[warn] {_TIME} no stock", "warning", _CORE),
         ),
     ),
     TextFormat(
@@ -710,24 +736,24 @@ FORMATS: tuple[Format, ...] = (
         rf"|{_NO_LEVEL_PAIR}(?=[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL}"
         rf"|(?:\S++ (?=\w++:)|\d++ )?(?P<level3>(?i:{_PLAIN_LEVELS}))[ :])|(?<=[\s|]))",
         samples=(
-            Sample("2026-01-31 12:00:00,123 ERROR no stock", "error", _MESSAGE),
-            Sample(
+            FormatSample("2026-01-31 12:00:00,123 ERROR no stock", "error", _MESSAGE),
+            FormatSample(
                 "2026-01-31 12:00:00,123 - shop.cart - WARNING - no stock",
                 "warning",
                 {**_MESSAGE, "logger": "shop.cart"},
             ),
-            Sample(
+            FormatSample(
                 "12:00:00.123 [main] ERROR shop.Cart - no stock",
                 "error",
                 {**_MESSAGE, "thread": "main", "logger": "shop.Cart"},
             ),
-            Sample(
+            FormatSample(
                 "[2026-01-31 12:00:00 +0000] [7] [CRITICAL] no stock",
                 "critical",
                 {**_MESSAGE, "pid": "7"},
             ),
-            Sample(f"[{_TIME}] shop.ERROR: no stock", "error", {**_CORE, "logger": "shop"}),
-            Sample("[12:00:00 FTL] no stock", "critical", _MESSAGE),
+            FormatSample(f"[{_TIME}] shop.ERROR: no stock", "error", {**_CORE, "logger": "shop"}),
+            FormatSample("[12:00:00 FTL] no stock", "critical", _MESSAGE),
         ),
     ),
     TextFormat(
@@ -736,18 +762,20 @@ FORMATS: tuple[Format, ...] = (
         pattern=rf"(?=(?>(?:[^\s=\"]{{1,80}}+[ \t]{{1,24}}+){{1,6}}?\[?(?P<time>{TIME_SYNTAX}))"
         rf"{_NO_LEVEL_PAIR}[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL})",
         routine=("time",),
-        samples=(Sample(f"E, [{_TIME} #7] ERROR -- : no stock", "error", {"time": _TIME}),),
+        samples=(FormatSample(f"E, [{_TIME} #7] ERROR -- : no stock", "error", {"time": _TIME}),),
     ),
     Format(
         name="logfmt",
         title="logfmt, and pairs in any text",
         samples=(
-            Sample(
+            FormatSample(
                 f'ts={_TIME} level=error msg="no stock" err="item \\"tea\\" is gone"',
                 "error",
                 {**_CORE, "err": 'item "tea" is gone'},
             ),
-            Sample("call failed (status=503, user=kim)", None, {"status": "503", "user": "kim"}),
+            FormatSample(
+                "call failed (status=503, user=kim)", None, {"status": "503", "user": "kim"}
+            ),
         ),
     ),
 )

@@ -11,10 +11,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.http_client import request, tls_context
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.jwt.keys import (
-    Key,
     KeyIdentity,
     KeyName,
     KeySet,
+    VerificationKey,
     parse_jwks,
 )
 from millstream_server.security.config import JwtConfig
@@ -40,7 +40,7 @@ class KeyCache:
         self._clock = clock
         # For log lines. The query of a URL may contain an API key.
         self._source = config.jwks_file or config.jwks_url.partition("?")[0]
-        self._keys: Mapping[KeyName, Key] = {}
+        self._keys: Mapping[KeyName, VerificationKey] = {}
         self._identities: frozenset[KeyIdentity] = frozenset()
         self._skipped: tuple[str, ...] = ()
         # With its own thread, a name lookup that hangs cannot delay any other work.
@@ -81,7 +81,7 @@ class KeyCache:
         """Return True if a key is still in the JWKS."""
         return identity in self._identities
 
-    async def find(self, name: KeyName) -> Key:
+    async def find(self, name: KeyName) -> VerificationKey:
         """Return a key, after a refresh if it is unknown and the rate limit allows one.
 
         Clients treat a rejection as final, and the key may be newer than the cache. So this raises
@@ -97,7 +97,9 @@ class KeyCache:
         problem = "cannot load" if self.is_failing else "has not loaded"
         raise _try_again(f"the node {problem} the JWT's key from the JWKS")
 
-    async def find_replacement(self, name: KeyName, tried: Key, token: str) -> Key | None:
+    async def find_replacement(
+        self, name: KeyName, tried: VerificationKey, token: str
+    ) -> VerificationKey | None:
         """Return the key that has replaced a key which does not fit a JWT's signature. Some
         providers give every key the same id, or none.
 

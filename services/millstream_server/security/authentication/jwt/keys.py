@@ -39,7 +39,7 @@ class KeyIdentity(NamedTuple):
     public_bytes: bytes
 
 
-class Key(NamedTuple):
+class VerificationKey(NamedTuple):
     """A public key, bound to one algorithm."""
 
     identity: KeyIdentity
@@ -49,7 +49,7 @@ class Key(NamedTuple):
 class KeySet(NamedTuple):
     """The usable keys of a JWKS, and a description of each entry that was skipped."""
 
-    keys: Mapping[KeyName, Key]
+    keys: Mapping[KeyName, VerificationKey]
     skipped: tuple[str, ...]
 
 
@@ -61,8 +61,8 @@ def parse_jwks(data: bytes) -> KeySet:
         raise ValueError("the content is not JSON") from None
     if not isinstance(document, dict) or not isinstance(document.get("keys"), list):
         raise ValueError('the content is not a JWKS, because it has no list named "keys"')
-    keys: dict[KeyName, Key] = {}
-    by_algorithm: dict[str, list[Key]] = defaultdict(list)
+    keys: dict[KeyName, VerificationKey] = {}
+    by_algorithm: dict[str, list[VerificationKey]] = defaultdict(list)
     skipped = []
     for position, entry in enumerate(document["keys"], 1):
         try:
@@ -84,7 +84,7 @@ def parse_jwks(data: bytes) -> KeySet:
     return KeySet(keys, tuple(skipped[:_SKIPPED_MAX]))
 
 
-def _keys_of(entry: Any) -> list[Key]:
+def _keys_of(entry: Any) -> list[VerificationKey]:
     """Return a key for each algorithm that an entry of the JWKS allows. Raises ValueError with the
     reason why the entry is unusable."""
     if not isinstance(entry, dict):
@@ -110,7 +110,9 @@ def _keys_of(entry: Any) -> list[Key]:
     if jwks[0].key_type == "RSA" and jwks[0].key.key_size < _RSA_BITS_MIN:
         raise ValueError(f"has fewer than {_RSA_BITS_MIN} bits")
     return [
-        Key(KeyIdentity(KeyName(jwk.key_id, jwk.algorithm_name), _public_bytes(jwk)), jwk)
+        VerificationKey(
+            KeyIdentity(KeyName(jwk.key_id, jwk.algorithm_name), _public_bytes(jwk)), jwk
+        )
         for jwk in jwks
     ]
 

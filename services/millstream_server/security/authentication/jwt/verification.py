@@ -10,7 +10,7 @@ import jwt
 from millstream_metadata.security.principals import check_user_name
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.rpc.callers import Login
-from millstream_server.security.authentication.jwt.keys import ALGORITHMS, Key, KeyName
+from millstream_server.security.authentication.jwt.keys import ALGORITHMS, KeyName, VerificationKey
 from millstream_server.security.config import JwtConfig
 
 #: How far the clocks of the provider and the node may differ.
@@ -38,7 +38,7 @@ def key_name_of(token: str) -> KeyName:
     return KeyName(header.get("kid"), header["alg"])
 
 
-def login_of(token: str, key: Key, config: JwtConfig, now_ms: int) -> Login:
+def login_of(token: str, key: VerificationKey, config: JwtConfig, now_ms: int) -> Login:
     """Verify the signature and the claims. The caller must check whether the login has expired."""
     claims = _claims_of(token, key, config)
     if "nbf" in claims and _time_ms(claims, "nbf") - SKEW_MS > now_ms:
@@ -53,7 +53,7 @@ def login_of(token: str, key: Key, config: JwtConfig, now_ms: int) -> Login:
     return Login(user, "jwt", _time_ms(claims, "exp") + SKEW_MS, key.identity)
 
 
-def _claims_of(token: str, key: Key, config: JwtConfig) -> dict[str, Any]:
+def _claims_of(token: str, key: VerificationKey, config: JwtConfig) -> dict[str, Any]:
     try:
         return jwt.decode(
             token,

@@ -6,7 +6,7 @@ import pytest
 from millstream.testing import Cluster
 from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1 import metadata_service_pb2_grpc as public_grpc
-from millstream_server.cluster.serving.history import History
+from millstream_server.cluster.serving.history import ClusterHistory
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_cluster import running_cluster
 
@@ -25,7 +25,7 @@ def with_topics(image, count):
     return images.after(image, *(images.add_topic(n + 1, (1,)) for n in range(count)))
 
 
-SEEN = History.decode(History.of(restarted(BACKUP, 1, 2, 3, incarnation=10)).encode())
+SEEN = ClusterHistory.decode(ClusterHistory.of(restarted(BACKUP, 1, 2, 3, incarnation=10)).encode())
 
 
 def test_restarts_and_new_topics_continue_a_history():
@@ -49,13 +49,13 @@ def test_a_restore_is_recognised_even_when_its_version_is_higher(order):
 
 
 def test_a_current_image_with_a_lower_version_was_restored():
-    assert History.of(with_topics(BACKUP, 1)).diverges_from(BACKUP)
+    assert ClusterHistory.of(with_topics(BACKUP, 1)).diverges_from(BACKUP)
 
 
 @pytest.mark.parametrize("token", [b"x", bytes(9), bytes(8 + 20 * 9)])
 def test_a_malformed_history_token_is_rejected(token):
     with pytest.raises(ValueError, match="history"):
-        History.decode(token)
+        ClusterHistory.decode(token)
 
 
 async def test_a_watch_reports_whether_the_history_of_its_client_has_diverged():
@@ -75,7 +75,7 @@ async def test_a_watch_reports_whether_the_history_of_its_client_has_diverged():
             new = await first(b"")
             assert not new.diverged
             assert not (await first(new.history)).diverged
-            assert (await first(History(new.version + 100, ()).encode())).diverged
+            assert (await first(ClusterHistory(new.version + 100, ()).encode())).diverged
             with pytest.raises(grpc.aio.AioRpcError) as caught:
                 await first(b"not a token")
             assert caught.value.code() is grpc.StatusCode.INVALID_ARGUMENT

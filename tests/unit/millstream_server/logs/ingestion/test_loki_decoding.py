@@ -9,12 +9,14 @@ from millstream.record import compression
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki import push as limits
 from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX, decode
-from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, Entry, Stream
+from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PushEntry, PushStream
 from tests.cluster.loki_pushes import as_json, as_protobuf
 
 NOW = 1_767_323_045_123_456_789
 GOOD = ({"app": 'caf\xe9 "a",\n\\'}, [(NOW, " a\n", {"id": "7"}), (NOW + 1, "")])
-DECODED = Stream(tuple(GOOD[0].items()), [Entry(NOW, b" a\n", (("id", "7"),)), Entry(NOW + 1, b"")])
+DECODED = PushStream(
+    tuple(GOOD[0].items()), [PushEntry(NOW, b" a\n", (("id", "7"),)), PushEntry(NOW + 1, b"")]
+)
 COMPRESSORS = [
     ("gzip", gzip.compress),
     ("deflate", zlib.compress),
@@ -50,19 +52,23 @@ def test_labels_have_the_escapes_of_go_and_may_have_quoted_names():
 
 
 def test_a_line_that_is_not_utf_8_keeps_its_bytes():
-    expected = [Stream((), [Entry(NOW, b"caf\xe9")])]
+    expected = [PushStream((), [PushEntry(NOW, b"caf\xe9")])]
     assert decoded(as_protobuf, ({}, [(NOW, b"caf\xe9")])).streams == expected
     assert of_json(b'{"values": [["%d", "caf\xe9"]]}' % NOW).streams == expected
 
 
 def test_json_may_have_extra_fields_half_a_surrogate_pair_and_values_that_are_not_strings():
     push = of_json(rb'{"values": [[%d, "\ud83d", {"a": [1]}]], "x": 1, "stream": {"b": 2}}' % NOW)
-    assert push.streams == [Stream((("b", "2"),), [Entry(NOW, rb"\ud83d", (("a", "[1]"),))])]
+    assert push.streams == [
+        PushStream((("b", "2"),), [PushEntry(NOW, rb"\ud83d", (("a", "[1]"),))])
+    ]
 
 
 @pytest.mark.parametrize(("line", "stored"), [(None, b""), (7, b"7"), ({"a": 1}, b'{"a": 1}')])
 def test_a_line_that_is_not_a_string_is_stored_as_json(line, stored):
-    assert decoded(as_json, ({}, [(NOW, line)])).streams == [Stream((), [Entry(NOW, stored)])]
+    assert decoded(as_json, ({}, [(NOW, line)])).streams == [
+        PushStream((), [PushEntry(NOW, stored)])
+    ]
 
 
 @in_both_formats
@@ -82,13 +88,13 @@ def test_the_unescaped_labels_of_winston_are_accepted():
 def test_a_json_entry_may_have_many_megabytes():
     text = "x" * 5_000_000
     [stream] = decoded(as_json, ({}, [(NOW, text, {"a": text})])).streams
-    assert stream.entries == [Entry(NOW, text.encode(), (("_overflow", f'{{"a": "{text}"}}'),))]
+    assert stream.entries == [PushEntry(NOW, text.encode(), (("_overflow", f'{{"a": "{text}"}}'),))]
 
 
 def test_the_older_json_format_keeps_the_nanoseconds():
     entry = b'{"ts": "2026-01-02T04:04:05.123456789+01:00", "line": "a"}'
     push = of_json(rb'{"labels": "{a=\"b\"}", "entries": [%s]}' % entry)
-    assert push.streams == [Stream((("a", "b"),), [Entry(NOW, b"a")])]
+    assert push.streams == [PushStream((("a", "b"),), [PushEntry(NOW, b"a")])]
 
 
 @in_both_formats
@@ -112,7 +118,7 @@ def test_an_invalid_line_is_counted_and_the_others_are_kept(encode, labels, entr
 )
 def test_an_entry_of_the_wrong_form_does_not_affect_its_stream(entry):
     push = of_json(b'{"values": [%s, ["%d", "a"]]}' % (entry, NOW))
-    assert (push.streams, push.rejected) == ([Stream((), [Entry(NOW, b"a")])], 1)
+    assert (push.streams, push.rejected) == ([PushStream((), [PushEntry(NOW, b"a")])], 1)
 
 
 @pytest.mark.parametrize(

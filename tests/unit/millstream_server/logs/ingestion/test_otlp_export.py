@@ -19,7 +19,7 @@ from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.log_records import (
-    Origin,
+    ResourceFields,
     ScopeFields,
     lines_of,
     plain_record,
@@ -356,7 +356,9 @@ def test_a_line_has_the_same_text_as_from_the_json_module(number, key, bytes_max
     value = AnyValue(double_value=number)
     record = LogRecord(body=value, attributes=[KeyValue(key=key, value=value)])
     expected = json.dumps({"message": number, "attributes": {key: number}}, ensure_ascii=False)
-    [(line, _, _)] = lines_of(Origin(), ScopeFields("", ""), bytes_max, [plain_record(record)])
+    [(line, _, _)] = lines_of(
+        ResourceFields(), ScopeFields("", ""), bytes_max, [plain_record(record)]
+    )
     assert line == expected.encode()
 
 
@@ -368,7 +370,7 @@ def test_records_that_share_attributes_keep_their_own_values_and_order(text: str
         attributes = [KeyValue(key=key, value=AnyValue(string_value=value)) for key, value in pairs]
         scope.log_records.add(body=AnyValue(string_value=text), attributes=attributes)
     records = list(plain_records(scope.SerializeToString()))
-    lines = lines_of(Origin(), ScopeFields("", ""), 1_000, records)
+    lines = lines_of(ResourceFields(), ScopeFields("", ""), 1_000, records)
     for (line, _, _), pairs in zip(lines, lists, strict=True):
         fields = {"message": text, "attributes": dict(pairs)} if pairs else {"message": text}
         assert line == json.dumps(fields, ensure_ascii=False).encode()

@@ -20,14 +20,14 @@ from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, 
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
-from millstream_server.logs.ingestion.otlp.layout import Layout
+from millstream_server.logs.ingestion.otlp.layout import ExportLayout
 from millstream_server.logs.ingestion.otlp.log_records import (
-    Origin,
+    ResourceFields,
     ScopeFields,
     lines_of,
     plain_record,
 )
-from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
@@ -77,11 +77,13 @@ def body(*records: bytes, scope: bytes = b"{}") -> bytes:
 
 def contents_of(request: bytes, are_json: bool) -> list[Any]:
     """Return the encoded resource, the encoded scope and the converted records of each scope."""
-    layout, contents = Layout(), []
+    layout, contents = ExportLayout(), []
     list(layout.scan(memoryview(request)))
     for scope in layout.scopes():
         records = layout.scope_logs(request, scope.records)
-        converted = convert([ScopeRecords(Origin(), ScopeFields("", ""), 10**6, records)], are_json)
+        converted = convert(
+            [ScopeRecords(ResourceFields(), ScopeFields("", ""), 10**6, records)], are_json
+        )
         contents.append((bytes(scope.resource), bytes(scope.encoded), converted))
     return contents
 
@@ -98,7 +100,7 @@ async def store(broker: Any) -> Any:
     await broker.lead("logs")
     registry = CollectorRegistry()
     exports = LogExports(
-        broker.app.line_store, Rejections(registry, RefusedPeers(registry)), "logs", ""
+        broker.app.line_store, RejectionReports(registry, RefusedPeers(registry)), "logs", ""
     )
 
     async def run(text: bytes) -> tuple[int, Any]:
@@ -150,7 +152,7 @@ def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
     for text, record in usual.items():
         messages = JsonMessages()
         full = plain_record(LogRecord.FromString(messages.encode(LogRecord.DESCRIPTOR, text)))
-        line, expected = lines_of(Origin(), ScopeFields("", ""), 0, [record, full])
+        line, expected = lines_of(ResourceFields(), ScopeFields("", ""), 0, [record, full])
         assert (line, messages.warning) == (expected, "")
 
 

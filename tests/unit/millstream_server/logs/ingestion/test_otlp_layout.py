@@ -9,7 +9,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
-from millstream_server.logs.ingestion.otlp.layout import Layout
+from millstream_server.logs.ingestion.otlp.layout import ExportLayout
 
 
 def field(number, value):
@@ -38,7 +38,7 @@ def test_every_record_is_found_with_its_resource_and_its_scope(seed):
         return group(random, InstrumentationScope, record)
 
     data = b"".join(field(1, group(random, Resource, scope)) for _ in range(50))
-    layout = Layout()
+    layout = ExportLayout()
     list(layout.scan(memoryview(data)))
     assert [
         (
@@ -60,4 +60,4 @@ def test_the_scan_pauses_among_many_fields_at_every_depth(depth):
     data = field(9, b"") * 10_000
     for number in (2, 1)[2 - depth :]:
         data = field(number, data)
-    assert len(list(Layout().scan(memoryview(data)))) > 50
+    assert len(list(ExportLayout().scan(memoryview(data)))) > 50

@@ -5,13 +5,13 @@ from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
 
 from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD, OtlpReceiver
-from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 
 
 def test_each_reason_for_a_rejection_is_logged_once_a_minute() -> None:
     registry, clock = CollectorRegistry(), [0.0]
-    rejections = Rejections(registry, RefusedPeers(registry), lambda: clock[0])
+    rejections = RejectionReports(registry, RefusedPeers(registry), lambda: clock[0])
     with capture_logs() as lines:
         for clock[0], reason in ((0, "traces"), (5, "traces"), (6, "metrics"), (61, "traces")):
             rejections.note_export("peer", reason, of_logs=False)

@@ -13,7 +13,7 @@ import pytest
 from millstream.transport import Channel
 from millstream.transport.frames import GOAWAY, SETTINGS, ErrorCode
 from millstream_server.runtime.transport import connection_limiter, pending_logins
-from millstream_server.runtime.transport.pending_logins import STALLED, Anonymous
+from millstream_server.runtime.transport.pending_logins import STALLED, AnonymousRequest
 from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import Authority
@@ -62,7 +62,7 @@ class Port:
         credentials = dict(fields).get(b"authorization")
         if credentials == b"bug":
             raise ZeroDivisionError
-        return None if credentials == b"valid" else Anonymous(path, fields, 10)
+        return None if credentials == b"valid" else AnonymousRequest(path, fields, 10)
 
     async def channel(self, tls=None):
         channel = Channel(f"127.0.0.1:{self.number}", tls=tls, server_name="localhost")

@@ -3,11 +3,11 @@
 import asyncio
 import threading
 
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.converter import ThreadedConverter
 
 
 async def test_large_requests_are_throttled_while_others_wait():
-    converter, large = Converter(waiting_bytes_max=10_000), b"a" * 10_000
+    converter, large = ThreadedConverter(waiting_bytes_max=10_000), b"a" * 10_000
     first, second, small = await asyncio.gather(
         *(converter.request(bytes.upper, data) for data in (large, large, b"a")),
         return_exceptions=True,
@@ -19,7 +19,7 @@ async def test_large_requests_are_throttled_while_others_wait():
 
 async def test_a_large_request_neither_delays_nor_throttles_smaller_ones():
     large, may_finish = bytes(12_000_000), threading.Event()
-    converter = Converter(waiting_bytes_max=len(large))
+    converter = ThreadedConverter(waiting_bytes_max=len(large))
     slow = asyncio.create_task(converter.request(lambda _: may_finish.wait(60), large))
     await asyncio.sleep(0)
     for size in (10_000, 1_000_000):

@@ -5,7 +5,7 @@ from random import Random
 import h11
 import pytest
 
-from millstream_server.runtime.web.http1_requests import Head, Mark, RequestParser
+from millstream_server.runtime.web.http1_requests import RequestHead, RequestMark, RequestParser
 
 EXTRAS = [
     b"",
@@ -35,7 +35,7 @@ def parse(parser: RequestParser, *parts: bytes) -> list[object]:
         try:
             while (event := parser.next_event()) is not None:
                 events += event, (parser.is_in_body, parser.allows_next, parser.expects_continue)
-                if event is Mark.EXCESS:
+                if event is RequestMark.EXCESS:
                     return events
         except h11.RemoteProtocolError as error:
             return [*events, str(error)]
@@ -66,6 +66,6 @@ def test_a_head_that_differs_only_in_length_is_parsed_once(monkeypatch: pytest.M
     monkeypatch.delattr(h11, "Connection")
     for length, more in ((b"4", b"d"), (b"10", b"defghij")):
         parser.start_next()
-        head = Head(b"POST", b"/", b"1.1", [(b"host", b"node"), (b"content-length", length)])
+        head = RequestHead(b"POST", b"/", b"1.1", [(b"host", b"node"), (b"content-length", length)])
         events = parse(parser, request(length, b""), more)[::2]
-        assert events == [head, b"abc", more, Mark.END_OF_BODY]
+        assert events == [head, b"abc", more, RequestMark.END_OF_BODY]

@@ -2,14 +2,14 @@
 
 import pytest
 
-from millstream_server.logs.ingestion.syslog.framing import Framer, NotSyslogError
+from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer
 
 LIMIT = 20
 FULL = b"<1>".ljust(LIMIT, b"x")
 
 
 def split(data, size):
-    framer, messages = Framer(LIMIT), []
+    framer, messages = SyslogFramer(LIMIT), []
     for begin in range(0, len(data), size):
         framer.feed(data[begin : begin + size])
         messages += iter(framer.take, None)
