@@ -133,9 +133,9 @@ def _runs(ordered: Floats) -> tuple[Floats, Integers]:
 
 
 def _bins(numbers: Floats) -> Floats:
-    keys = np.log(np.abs(numbers) + (numbers == 0)) / math.log(percentiles.mapping().gamma)
+    keys = np.log(np.abs(numbers) + (numbers == 0)) / math.log(percentiles.GAMMA)
     bins: Floats = np.copysign(np.ceil(keys) + percentiles.KEY_OFFSET, numbers)
-    # numpy may round a logarithm differently, so the library decides near the border of a bin.
+    # numpy may round a logarithm differently, so ``bin_of`` decides near the border of a bin.
     near = np.abs(keys - np.rint(keys)) < _BORDER_DISTANCE
     bins[near] = list(map(percentiles.bin_of, numbers[near].tolist()))
     return bins

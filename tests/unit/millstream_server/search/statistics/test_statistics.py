@@ -12,7 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.line.fields import Line
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.partial import Plan
-from millstream_server.search.statistics.percentiles import mapping
+from millstream_server.search.statistics.percentiles import GAMMA
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
 from tests.fakes.sealed_search import SealedLog, UnsealedLog
@@ -61,7 +61,7 @@ async def test_columns_read_odd_values_as_the_parser_does(seed, tmp_path):
     usual = (
         lambda: random.randrange(-900, 900),
         lambda: f"{random.uniform(-9, 9):.{random.randrange(18)}f}",
-        lambda: mapping().gamma ** random.randrange(-600, 600),
+        lambda: GAMMA ** random.randrange(-600, 600),
         lambda: random.getrandbits(random.choice((4, 52, 56))),
     )[seed % 4]
     values = [usual() if random.random() < 0.94 else random.choice(ODD_VALUES) for _ in range(1500)]
