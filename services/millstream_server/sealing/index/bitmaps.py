@@ -25,7 +25,7 @@ _BITS_PER_HASH = 1.5
 # Random text such as Base64 has a new window at every byte. Its bitmap fills up instead of growing.
 _BITS_PER_TEXT_BYTE_MAX = 1
 _WINDOWS_PER_STEP = 1 << 13
-_ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_disguises=True)
+_ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_escapes=True)
 
 
 def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
@@ -37,14 +37,14 @@ def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
         decoded = decoded_texts(data)
     except UncertainTextError:
         return _ANY_TEXT
-    has_disguises = bool(decoded)
+    has_escapes = bool(decoded)
     if not data.isascii():
         # Folding is slow, so it is limited to the texts that need it.
         others = BOUNDARY.join([text for text in present if not text.isascii()])
-        has_disguises |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
+        has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
     windows = distinct_windows(BOUNDARY.join([_without_repetitions(data), *map(folded, decoded)]))
-    return Bitmap(_bits_for(windows, text_bytes), has_disguises)
+    return Bitmap(_bits_for(windows, text_bytes), has_escapes)
 
 
 def _without_repetitions(data: bytes) -> bytes:

@@ -34,9 +34,9 @@ class Bitmap(msgspec.Struct, frozen=True):
 
     #: ``STRIPES`` slices of equal size.
     bits: bytes
-    #: False if the records have no escape for a character of a window, colour code, array of bytes
-    #: or letter that folds to ASCII.
-    has_disguises: bool
+    #: False if the records have no colour code, no array of bytes, no letter that folds to ASCII,
+    #: and no JSON escape for a character of a window. The prefilter then need not look for them.
+    has_escapes: bool
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -46,7 +46,7 @@ class Section(msgspec.Struct, frozen=True):
     data: bytes
 
 
-class Directory(msgspec.Struct, frozen=True):
+class Directory(msgspec.Struct, frozen=True, kw_only=True):
     """The table of contents. Readers ignore fields that they do not know."""
 
     #: Identifies the content of the Parquet file.
@@ -56,7 +56,7 @@ class Directory(msgspec.Struct, frozen=True):
     unicode_version: str
     #: These two have an entry for each row group.
     slice_bytes: list[int]
-    has_disguises: list[bool]
+    has_escapes: list[bool] = msgspec.field(name="has_disguises")
     #: The name, version and size of each section.
     sections: list[tuple[str, int, int]]
 

@@ -42,7 +42,7 @@ class SearchIndex:
             raise UnusableIndexError("the search index belongs to another Parquet file")
         self.has_current_normalization = directory.normalization_version == NORMALIZATION_VERSION
         self.has_current_unicode = directory.unicode_version == unidata_version
-        self._has_disguises = directory.has_disguises
+        self._has_escapes = directory.has_escapes
         #: The position of each row group's slice in a stripe, followed by the size of a stripe.
         self.slice_starts: Sequence[int] = [0, *accumulate(directory.slice_bytes)]
         self.section_versions: Mapping[str, int] = {
@@ -60,8 +60,8 @@ class SearchIndex:
         return not (self.has_current_normalization and self.has_current_unicode)
 
     def has_disguises(self, group: int) -> bool:
-        """False if a scan of the row group need not look for disguises."""
-        return self._has_disguises[group] or not self.has_current_normalization
+        """False if a scan of the row group need not look for escapes."""
+        return self._has_escapes[group] or not self.has_current_normalization
 
     def stripe(self, number: int) -> bytes:
         """Read one slice of every row group's bitmap."""

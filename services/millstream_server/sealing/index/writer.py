@@ -26,11 +26,11 @@ def encode_index(
     slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
     directory = msgspec.msgpack.encode(
         Directory(
-            identity,
-            NORMALIZATION_VERSION,
-            unidata_version,
+            identity=identity,
+            normalization_version=NORMALIZATION_VERSION,
+            unicode_version=unidata_version,
             slice_bytes=[size for _, size in slices],
-            has_disguises=[bitmap.has_disguises for bitmap in bitmaps],
+            has_escapes=[bitmap.has_escapes for bitmap in bitmaps],
             sections=[(name, each.version, len(each.data)) for name, each in sections.items()],
         )
     )

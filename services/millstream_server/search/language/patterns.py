@@ -1,7 +1,8 @@
-"""Regular expressions, and the cheap conditions that their matches meet.
+r"""Regular expressions, and the required literals of their matches.
 
-RE2's Python module does not expose its syntax tree, so a pattern is divided into tokens here, after
-RE2 has accepted it. Anything that is not a plain character stands for unknown text.
+For example, every match of ``(read|write) failed: \d+`` contains `` failed: ``, and also ``read``
+or ``write``. RE2's Python module does not expose its syntax tree, so this module divides a pattern
+into tokens, after RE2 has accepted it. Anything but a plain character stands for unknown text.
 """
 
 import re

@@ -13,7 +13,7 @@ from millstream_server.search.language.terms import Condition, Term
 from millstream_server.search.language.values import quoted_value
 
 _SPELLED = re.compile(r"[^\W\d_]{3,}")
-_CLUES_MAX = 3
+_REQUIRED_WORDS_MAX = 3
 
 
 def template_condition(text: str, *, is_exact: bool) -> str:
@@ -60,7 +60,7 @@ class HasTemplate:
         if self._text.startswith("{"):  # A format may have renamed the members of the object.
             return ()
         words = sorted(dict.fromkeys(_SPELLED.findall(self._text)), key=len, reverse=True)
-        return [[word, "@pattern"] for word in words[:_CLUES_MAX]]
+        return [[word, "@pattern"] for word in words[:_REQUIRED_WORDS_MAX]]
 
     def conditions(self) -> Iterator[Condition]:
         return iter(())

@@ -1,4 +1,11 @@
-"""The terms of a query, and the operators that combine them."""
+"""The terms of a query, and the operators that combine them.
+
+The parser turns ``timeout NOT status=200`` into ``AllOf([Words, Not(Equals)])``. A scan can ask
+each term in three ways, from the cheapest to the most exact. ``decide`` evaluates it on the columns
+of a sealed segment, ``required`` names the literals that the prefilter finds in raw bytes, and
+``matches`` evaluates it on a parsed line. The first two may leave lines undecided, but they must
+never contradict ``matches``.
+"""
 
 import operator
 import re
@@ -21,7 +28,12 @@ from millstream_server.logs.line.levels import (
 from millstream_server.sealing.columns.cells import Mask, Table, Verdict
 from millstream_server.search.language.numbers import number_in, scientific_parts
 from millstream_server.search.language.patterns import Pattern
-from millstream_server.search.language.requirements import Clue, LevelNumbers, Mark, Required
+from millstream_server.search.language.requirements import (
+    FormatLiteral,
+    LevelNumbers,
+    Required,
+    RequiredLiteral,
+)
 from millstream_server.search.language.time_values import bound_in, time_in
 from millstream_server.search.language.values import digest, normalized
 
@@ -51,7 +63,7 @@ class Term(Protocol):
         """Yield the pieces of a line that make it match."""
 
     def required(self) -> Required:
-        """Return the clues that a matching record must contain."""
+        """Return the literals that a matching record must contain."""
 
     def conditions(self) -> Iterator[Condition]:
         """Yield the conditions on fields, including the negated ones."""
@@ -104,7 +116,7 @@ class _FieldTerm:
             return ()
         if not (names := self._field.stored_names):
             return self._in_value()
-        return [*self._in_value(), [*names, *map(Mark, self._field.marks)]]
+        return [*self._in_value(), [*names, *map(FormatLiteral, self._field.marks)]]
 
     def conditions(self) -> Iterator[Condition]:
         yield Condition(self._field, self._kind)
@@ -238,7 +250,8 @@ class ComparesLevel(_FieldTerm):
         self._ranks = {other for other in range(len(LEVELS)) if compare(other, rank)}
 
     def matches(self, line: Line) -> bool:
-        return line_rank(line, self._field)[0] in self._ranks
+        rank, _ = line_rank(line, self._field)
+        return rank in self._ranks
 
     def decide(self, table: Table) -> Verdict:
         return table.test(self._field.name, lambda cell: rank_of(cell.value or "") in self._ranks)
@@ -249,13 +262,14 @@ class ComparesLevel(_FieldTerm):
             yield text
 
     def required(self) -> Required:
-        clues: list[Clue] = [name for rank in self._ranks for name in LEVELS[rank]]
+        literals: list[RequiredLiteral] = [name for rank in self._ranks for name in LEVELS[rank]]
         if self._field.name != LEVEL.name:
-            return [clues, *super().required()]
+            return [literals, *super().required()]
         for key, ranks in CODED_LEVELS.items():
             if numbers := frozenset(text for text, rank in ranks.items() if rank in self._ranks):
-                clues.append(LevelNumbers(key, numbers))
-        return [[*clues, *(Mark(*sign) for sign in level_signs(self._ranks))]]
+                literals.append(LevelNumbers(key, numbers))
+        of_formats = [FormatLiteral(*literal) for literal in level_signs(self._ranks)]
+        return [[*literals, *of_formats]]
 
 
 class MatchesPattern(_ValueTerm):

@@ -1,4 +1,8 @@
-"""Decodes only those records of a batch that lie in a chunk, and in which a needle was found.
+"""Decodes only the *candidates* of a batch: the records in which the prefilter found a literal.
+
+The prefilter returns positions in the payload. A batch stores the end position of each value, so a
+binary search maps a position to its record. For example, if the values end at 40, 90 and 150, a
+literal at 100 is in the third record, and the other two are never decoded.
 
 The methods raise the errors of ``millstream.record``, which are ValueErrors.
 """
@@ -126,7 +130,7 @@ class _UnusualLayoutError(Exception):
     """The payload is not as the SDKs write it, so only a Protobuf parser can read or reject it."""
 
 
-class _Layout:
+class _MessageLayout:
     """The positions of the fields of one message in a payload. Nothing is copied."""
 
     def __init__(self, payload: memoryview, message: range) -> None:
@@ -151,11 +155,11 @@ class _Layout:
         return column.cast("i") if signed else column.cast("I")
 
 
-class _Strings:
+class _LocatedStrings:
     """Byte strings in consecutive fields: their end positions, their bytes, and perhaps nulls."""
 
     def __init__(
-        self, layout: _Layout, ends_number: int, count: int, *, nullable: bool = True
+        self, layout: _MessageLayout, ends_number: int, count: int, *, nullable: bool = True
     ) -> None:
         self._payload = layout.payload
         self._ends = layout.numbers(ends_number, count)
@@ -187,13 +191,13 @@ class _Strings:
 
 class _LocatedColumns:
     def __init__(self, payload: memoryview, count: int) -> None:
-        records = _Layout(payload, range(len(payload)))
-        self._keys = _Strings(records, Records.KEY_ENDS_FIELD_NUMBER, count)
-        self._values = _Strings(records, Records.VALUE_ENDS_FIELD_NUMBER, count)
+        records = _MessageLayout(payload, range(len(payload)))
+        self._keys = _LocatedStrings(records, Records.KEY_ENDS_FIELD_NUMBER, count)
+        self._values = _LocatedStrings(records, Records.VALUE_ENDS_FIELD_NUMBER, count)
         self._times = records.numbers(Records.TIMESTAMP_DELTAS_MS_FIELD_NUMBER, count, signed=True)
         self.offsets = records.numbers(Records.OFFSET_DELTAS_FIELD_NUMBER, count)
         place = records.place(Records.HEADERS_FIELD_NUMBER)
-        self._headers = _LocatedHeaders(_Layout(payload, place), count) if place else None
+        self._headers = _LocatedHeaders(_MessageLayout(payload, place), count) if place else None
 
     def covering(self, positions: Sequence[int]) -> set[int]:
         indexes = self._values.covering(positions) | self._keys.covering(positions)
@@ -210,11 +214,13 @@ class _LocatedColumns:
 
 
 class _LocatedHeaders:
-    def __init__(self, headers: _Layout, count: int) -> None:
+    def __init__(self, headers: _MessageLayout, count: int) -> None:
         self._header_ends = headers.numbers(HeaderColumns.RECORD_ENDS_FIELD_NUMBER, count)
         total = self._header_ends[-1] if self._header_ends else 0
-        self._names = _Strings(headers, HeaderColumns.NAME_ENDS_FIELD_NUMBER, total, nullable=False)
-        self._contents = _Strings(headers, HeaderColumns.VALUE_ENDS_FIELD_NUMBER, total)
+        self._names = _LocatedStrings(
+            headers, HeaderColumns.NAME_ENDS_FIELD_NUMBER, total, nullable=False
+        )
+        self._contents = _LocatedStrings(headers, HeaderColumns.VALUE_ENDS_FIELD_NUMBER, total)
 
     def covering(self, positions: Sequence[int]) -> set[int]:
         headers = self._names.covering(positions) | self._contents.covering(positions)

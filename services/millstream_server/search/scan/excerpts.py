@@ -1,7 +1,9 @@
-"""Separates the few parts of stored bytes that need a close look from the plain text between them.
+"""Copies the few parts of stored bytes that need a slow search out of the plain text around them.
 
-In many logs, only stack traces and the binary parts of batches have any *telltale* bytes, such as
-backslashes. One pass finds these parts, and the slower searches then read only their *excerpts*.
+Every escape contains one of a few special bytes, such as the backslash. In many logs, only stack
+traces and the binary parts of batches have these. One fast pass finds them, and the slower searches
+then read only an *excerpt* of about 2 KiB at each place. For example, a megabyte of access logs
+with one stack trace may have two excerpts: the start of the batch, and that stack trace.
 """
 
 from bisect import bisect_right
@@ -18,19 +20,21 @@ _EXCERPT_BYTES = 2048
 # Excerpts save time only while they make up less than one part in this many.
 _EXCERPTED_PARTS = 6
 _BLANK = b" \t\r\n:"
-# This byte may be part of a disguise, so it fits every needle. No needle begins with it.
+# This byte may be part of an escape, so it fits every literal. No literal begins with it.
 _SEPARATOR = b"\x80"
 
 
-def excerpts_of(data: Data, telltales: bytes) -> "Excerpts | None":
-    """Return the parts of the data around its telltale bytes, or None if there are many."""
+def excerpts_of(data: Data, special_bytes: bytes) -> "Excerpts | None":
+    """Return the parts of the data around its special bytes, or None if there are many."""
     places, end = [], 0
     # A batch begins with binary columns, so the start of the data may have more than its share.
     needed_bytes = -(len(data) // 4)
-    while (at := stringzilla.find_first_of(data, telltales, end)) >= 0:
+    while (at := stringzilla.find_first_of(data, special_bytes, end)) >= 0:
         needed_bytes += _EXCERPT_BYTES * _EXCERPTED_PARTS
+        if needed_bytes > at:
+            return None
         # Any amount of white space may separate journald's array from its key.
-        if needed_bytes > at or (
+        if (
             data[at - 1] in _BLANK
             and at > MARGIN_BYTES
             and not bytes(data[at - MARGIN_BYTES // 2 : at]).strip(_BLANK)
@@ -54,25 +58,26 @@ class Excerpts:
         self.joined = _SEPARATOR.join(self._parts)
         self.lowered = lower(self.joined)
 
-    def occurrences_in_data(self, needles: Sequence[bytes], count_max: int) -> list[int] | None:
-        """Return the positions of needles in all of the lowered data, or None if there are more
+    def occurrences_in_data(self, literals: Sequence[bytes], count_max: int) -> list[int] | None:
+        """Return the positions of literals in all of the lowered data, or None if there are more
         than ``count_max``. A position within a margin may be returned twice.
 
-        The needles must fit into a margin, and the text between the excerpts must be ASCII. Case
+        The literals must fit into a margin, and the text between the excerpts must be ASCII. Case
         folding then lowers that text, with AVX2 nearly three times faster than ``lower``.
         """
         positions: list[int] = []
-        for needle in needles:
-            if (found := occurrences(self.lowered, needle, count_max - len(positions))) is None:
+        for literal in literals:
+            if (found := occurrences(self.lowered, literal, count_max - len(positions))) is None:
                 return None
-            positions += found and self._in_data(found)
+            if found:
+                positions += self._in_data(found)
         data, start, find = self._data, 0, stringzilla.find
         for end in (*self._places, len(data)):
             if start < end:
                 text = stringzilla.utf8_uncased_fold(data[start:end])
-                for needle in needles:
+                for literal in literals:
                     at = -1
-                    while (at := find(text, needle, at + 1)) >= 0:
+                    while (at := find(text, literal, at + 1)) >= 0:
                         positions.append(start + at)
                         if len(positions) > count_max:
                             return None

@@ -1,18 +1,27 @@
-"""Translates the requirements of a query for the search index."""
+"""Translates the required literals of a query for the search index of a sealed segment.
+
+The index knows only exact texts. So it looks up the format literal ``.go:0``, whose ``0`` stands
+for any digit, as ``.go:``.
+"""
 
 import re
 
 from millstream_server.sealing.index.lookup import TextLookup
-from millstream_server.search.language.requirements import Clue, LevelNumbers, Mark, Required
+from millstream_server.search.language.requirements import (
+    FormatLiteral,
+    LevelNumbers,
+    Required,
+    RequiredLiteral,
+)
 
 
 def lookup_for(required: Required) -> TextLookup:
     """Return the lookup of the row groups that may meet the requirements."""
-    return TextLookup(map(_text_of, clues) for clues in required)
+    return TextLookup(map(_text_of, literals) for literals in required)
 
 
-def _text_of(clue: Clue) -> str:
-    """Return a text that every record with the clue contains."""
-    if isinstance(clue, Mark):
-        return max(re.split("[0-9]", clue.text.decode()), key=len)
-    return clue.key if isinstance(clue, LevelNumbers) else clue
+def _text_of(literal: RequiredLiteral) -> str:
+    """Return a text that every record with the literal contains."""
+    if isinstance(literal, FormatLiteral):
+        return max(re.split("[0-9]", literal.text.decode()), key=len)
+    return literal.key if isinstance(literal, LevelNumbers) else literal

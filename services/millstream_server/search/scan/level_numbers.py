@@ -1,8 +1,10 @@
-"""Finds the needles for a level that a JSON key holds as a number, as in ``"level":50``.
+"""Returns the literals for a level that a JSON key holds as a number, as in ``"level":50``.
 
 Often every line has the key, so the key alone would make all lines candidates. A log writes the key
-and the start of its value in only a few ways. If the counts of the known spellings add up to the
-count of the key, the data has no other spelling, and the slow regular expression is not needed.
+and the start of its value in only a few ways, which this module learns. If the counts of the known
+*spellings* add up to the count of the key, the data has no other spelling, and the slow regular
+expression is not needed. For example, if the key occurs 100 times, ``level":30,`` 98 times and
+``level":50,`` twice, then the last of these is the only literal that a search for errors needs.
 """
 
 import re
@@ -25,7 +27,7 @@ _AFTER_KEY = (
 )
 
 
-class LevelNumberNeedles:
+class LevelNumberLiterals:
     """The spellings of one key, which it learns from the data."""
 
     def __init__(self, key: bytes, numbers: Collection[str]) -> None:
@@ -35,10 +37,10 @@ class LevelNumberNeedles:
         # Whether each spelling has one of the numbers. The most frequent spelling comes first.
         self._known: dict[bytes, bool] = {}
 
-    def needles_in(self, data: Data, zeroed: bytes, excerpts: Excerpts | None) -> list[bytes]:
-        """Return case-sensitive needles for the places where the key may have such a number.
-        ``zeroed`` is ``zero_digits(data)``, and the excerpts have all of its disguises."""
-        needles, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
+    def literals_in(self, data: Data, zeroed: bytes, excerpts: Excerpts | None) -> list[bytes]:
+        """Return case-sensitive literals for the places where the key may have such a number.
+        ``zeroed`` is ``zero_digits(data)``, and the excerpts have all of its escapes."""
+        literals, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
         if unexplained and excerpts and self._has_only_names(data, zeroed, excerpts, unexplained):
             return []
         for spelling, is_wanted in self._known.items():
@@ -47,17 +49,19 @@ class LevelNumberNeedles:
             count = stringzilla.count(data, spelling)
             unexplained -= count
             if count and is_wanted:
-                needles.append(spelling)
-        return self._learn(data) if unexplained else needles
+                literals.append(spelling)
+        return self._learn(data) if unexplained else literals
 
     def _has_only_names(self, data: Data, zeroed: bytes, excerpts: Excerpts, count: int) -> bool:
         """True if each of the key's ``count`` values is a string that begins with neither a digit
-        nor a disguise. This takes two passes, instead of one for each level's name."""
+        nor an escape. This takes two passes, instead of one for each level's name."""
         starts = {spelling[:-1] for spelling in self._known}
-        if len(self._known) <= 2 or len(starts) > 1 or not (start := starts.pop()).endswith(b'"'):
+        if len(self._known) <= 2 or len(starts) > 1:
             return False
+        start = starts.pop()
         return (
-            all(number.isdigit() for number in self._numbers)
+            start.endswith(b'"')
+            and all(number.isdigit() for number in self._numbers)
             and stringzilla.count(data, start) == count
             and not stringzilla.contains(zeroed, zero_digits(start + b"0"))
             and not any(
@@ -67,12 +71,13 @@ class LevelNumberNeedles:
         )
 
     def _learn(self, data: Data) -> list[bytes]:
-        needles, known = [], {}
+        """Find all spellings with the regular expression, and return the wanted ones."""
+        literals, known = [], {}
         for (spelling, number, unknown), _ in Counter(self._pattern.findall(data)).most_common():
             is_wanted = not spelling or number in self._numbers
             if spelling:
                 known[self._key + spelling] = is_wanted
             if is_wanted:
-                needles.append(self._key + spelling + unknown)
+                literals.append(self._key + spelling + unknown)
         self._known = dict(list((known | self._known).items())[:_SPELLINGS_MAX])
-        return needles if len(needles) <= _SPELLINGS_MAX else [self._key]
+        return literals if len(literals) <= _SPELLINGS_MAX else [self._key]

@@ -39,9 +39,9 @@ def values_of(random, row):
 
 @lru_cache(maxsize=1024)
 def compiled(text):
-    """Each set of needles gets a prefilter, because a scan may choose any of them."""
+    """Each set of literals gets a prefilter, because a scan may choose any of them."""
     query = parse_query(text)
-    return query, [Prefilter([clues]) for clues in query.required()]
+    return query, [Prefilter([literals]) for literals in query.required()]
 
 
 @lru_cache(maxsize=1024)
@@ -53,13 +53,13 @@ def whole(text):
 
 @pytest.mark.full
 @every_format
-def test_every_set_of_needles_finds_a_line_that_matches(row, monkeypatch):
+def test_every_set_of_literals_finds_a_line_that_matches(row, monkeypatch):
     monkeypatch.setattr(needles, "_CALLS_WITHOUT_EXCERPTS", 0)
     random, hits = Random(row.name), 0
     for value in values_of(random, row):
-        # Rare and frequent disguises and marks are found in different ways.
+        # Rare and frequent escapes and format literals are found in different ways.
         monkeypatch.setattr(disguises, "_PLACES_MAX", random.choice((0, 999)))
-        monkeypatch.setattr(needles, "_DENSE_MARK_BYTES", random.choice((1, 9999)))
+        monkeypatch.setattr(needles, "_DENSE_FORMAT_BYTES", random.choice((1, 9999)))
         monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", random.choice((1, 50)))
         monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", random.choice((0, 999)))
         monkeypatch.setattr(absent_texts, "_BYTES_PER_WINDOW", random.choice((1, 50, 9999)))
@@ -136,15 +136,15 @@ def test_a_word_is_located_at_any_distance_from_binary_data(word, monkeypatch):
     monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", 100)
     monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", 0)
     monkeypatch.setattr(needles, "_DENSE_BYTES", 1)
-    random, needle = Random(word), word.encode()
+    random, literal = Random(word), word.encode()
     # The folded forms of the last two have other lengths.
-    parts = (needle, b"\xff", b"\xe2", b"\x1b\0", b"\\n", "\u023a".encode(), "\u2126".encode())
+    parts = (literal, b"\xff", b"\xe2", b"\x1b\0", b"\\n", "\u023a".encode(), "\u2126".encode())
     for _ in range(500):
         data = b"".join(
             part + b"." * random.choice((0, random.randrange(250)))
             for part in random.choices(parts, k=12)
         )
-        expected = {found.start() for found in re.finditer(needle, data)}
+        expected = {found.start() for found in re.finditer(literal, data)}
         assert set(compiled(word)[1][0].positions_in(data)) == expected, data
 
 
@@ -165,7 +165,7 @@ def test_a_colour_code_is_found_after_numbers_that_contain_its_first_byte(gap):
         ("paid key=kim", b"kim", b"paid", (), False),
     ],
 )
-def test_a_candidate_needs_the_other_needles_too(query, key, value, headers, is_excluded):
+def test_a_candidate_needs_the_other_literals_too(query, key, value, headers, is_excluded):
     prefilter = Prefilter(parse_query(query).required())
     assert prefilter.excludes((0, 0, key, value, headers)) == is_excluded
 

@@ -90,14 +90,14 @@ def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
     data, objects = b"".join(values), decoded.objects
-    has_disguises = _has_disguises(data)
-    if keys is not None and not has_disguises and _occur_once(keys & decoded.keys, decoded, data):
+    has_escapes = _has_escaped_colon_or_colour(data)
+    if keys is not None and not has_escapes and _occur_once(keys & decoded.keys, decoded, data):
         return
     try:
-        if has_disguises or _colons(encode_colons(objects)) != _colons(data):
+        if has_escapes or _colons(encode_colons(objects)) != _colons(data):
             for index, value in enumerate(values):
                 lacks_colon = encode_colons(objects[index]).count(b":") != value.count(b":")
-                if lacks_colon or (has_disguises and _has_disguises(value)):
+                if lacks_colon or (has_escapes and _has_escaped_colon_or_colour(value)):
                     yield index
     except RecursionError:
         yield from range(len(values))
@@ -116,7 +116,7 @@ def _occur_once(keys: set[str], objects: Objects, data: bytes) -> bool:
     )
 
 
-def _has_disguises(data: bytes) -> bool:
+def _has_escaped_colon_or_colour(data: bytes) -> bool:
     if _contains(data, b"#033"):
         return True
     return _contains(data, b"\\u00") and COLON_OR_ESCAPE.search(data.decode("latin-1")) is not None

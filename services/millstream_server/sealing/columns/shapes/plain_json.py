@@ -19,7 +19,7 @@ from millstream_server.sealing.columns.shapes.objects import MISSING, Objects
 _SHARED_KEYS = {*NESTED, *MESSAGE_KEYS, *CODED_LEVELS, *DEFAULT_LEVEL_KEYS}
 # The signs of pairs, JSON, stack traces and invisible characters.
 _FIELD_SIGNS = "={\r\n\ufeff"
-_AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
+_AS_IN_FORMAT_LITERALS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 
 def plain_objects(
@@ -82,20 +82,20 @@ def _with_fields_in_message(fields: Sequence[Field], objects: Objects) -> Iterat
             with_syntax = {text for text in texts if "=" in text or "{" in text}
             for field in named:
                 doubtful.update(filter(field.may_be_named_in, with_syntax))
-        if lacking and _may_have_mark(joined, lacking):
+        if lacking and _may_have_format(joined, lacking):
             doubtful.update(texts_with_layers(set(texts)))
         if doubtful:
             yield from compress(count(), map(doubtful.__contains__, messages))
 
 
-def _may_have_mark(text: str, fields: Sequence[Field]) -> bool:
+def _may_have_format(text: str, fields: Sequence[Field]) -> bool:
     """False if a text has none of the formats that supply these fields."""
-    if not all(field.stored_names for field in fields):  # Such a format has no mark.
+    if not all(field.stored_names for field in fields):  # Such a format has no literal.
         return True
-    data = stringzilla.translate(text.encode(), _AS_IN_MARKS)
-    # A colour code may hide a mark.
-    marks = {b"\x1b", b"#000", *(mark for field in fields for mark in field.marks)}
-    return any(stringzilla.contains(data, mark) for mark in marks)
+    data = stringzilla.translate(text.encode(), _AS_IN_FORMAT_LITERALS)
+    # A colour code may hide a format's literal.
+    literals = {b"\x1b", b"#000", *(literal for field in fields for literal in field.marks)}
+    return any(stringzilla.contains(data, literal) for literal in literals)
 
 
 def _all_have(field: Field, objects: Objects) -> bool:

@@ -1,4 +1,9 @@
-"""The texts that a record must contain to pass a filter, for needles and the search index."""
+"""The required literals of LogQL's filters, for the prefilter and the search index.
+
+For example, ``|= "timeout" or "refused"`` requires one of these two texts, and ``| env="prod"``
+requires ``prod``. A negated filter requires nothing, nor does a label that the record need not
+spell, such as ``topic``.
+"""
 
 import operator
 
@@ -27,7 +32,7 @@ def clues_for(stage: tree.Stage) -> Required:
         case tree.Junction(operator="or"):
             return _any_of(list(map(clues_for, stage.filters)))
         case tree.Junction():
-            return [clues for part in stage.filters for clues in clues_for(part)]
+            return [literals for part in stage.filters for literals in clues_for(part)]
     return ()
 
 
@@ -43,11 +48,11 @@ def _in_label(matcher: tree.Matcher) -> Required:
 
 
 def _literal(text: str) -> Required:
-    """A question mark in a label may have replaced a lone surrogate."""
+    """Require the longest part without a question mark, which may replace a lone surrogate."""
     return [[piece] for piece in sorted(text.split("?"), key=len)[-1:] if piece]
 
 
 def _any_of(each: list[Required]) -> Required:
     if len(each) == 1:
         return each[0]
-    return [[clue for required in each for clue in required[0]]] if all(each) else ()
+    return [[literal for required in each for literal in required[0]]] if all(each) else ()

@@ -98,7 +98,7 @@ def test_the_stored_bytes_change_only_with_a_version(monkeypatch):
     """Otherwise, existing indexes would hide hits."""
     monkeypatch.setattr(writer, "unidata_version", "14.0.0")
     letters = "".join(map(chr, range(0x180))).encode()
-    disguised = [rb"dead\u001b[0mlock \/srv\/shop", b'"MESSAGE":[97,98,99,100,101,102]', letters]
-    data = encoded([*GROUPS, disguised], SECTIONS) + COLOUR.pattern.encode()
+    escaped = [rb"dead\u001b[0mlock \/srv\/shop", b'"MESSAGE":[97,98,99,100,101,102]', letters]
+    data = encoded([*GROUPS, escaped], SECTIONS) + COLOUR.pattern.encode()
     digest = sha256(data).hexdigest()[:16]
     assert (FORMAT_VERSION, NORMALIZATION_VERSION, digest) == (1, 1, "652b20d91ff3eca5")

@@ -133,11 +133,11 @@ def test_a_row_group_whose_text_is_uncertain_is_always_a_candidate(value):
     assert index.has_disguises(1)
 
 
-def test_only_row_groups_with_disguises_are_flagged():
+def test_only_row_groups_with_escapes_are_flagged():
     plain = ["paid", r'{"a":"b\n\"c\""}', r"C:\users", "Ошибка", '{"MESSAGE":"paid"}']
-    disguised = [r"\u0041", r"\\u0041", "\x1b[0m", "#033[0m", "Maß", '{"MESSAGE":[65]}']
-    flagged = [text for text in plain + disguised if build_bitmap([text.encode()]).has_disguises]
-    assert flagged == disguised
+    escaped = [r"\u0041", r"\\u0041", "\x1b[0m", "#033[0m", "Maß", '{"MESSAGE":[65]}']
+    flagged = [text for text in plain + escaped if build_bitmap([text.encode()]).has_escapes]
+    assert flagged == escaped
 
 
 def test_no_window_is_lost_between_the_pieces_of_a_large_text(monkeypatch):
