@@ -1,1 +1,6 @@
-"""Sealed segments, which store records in compressed columns with a search index."""
+"""Sealed segments, which store records in compressed columns with a search index.
+
+``broker`` decides when to seal, and sends a job of ``format`` to a ``worker`` process. The worker
+turns batches into ``rows``, derives the field ``columns`` and the search ``index``, and writes the
+``parquet`` file. docs/design/sealing.md follows one segment through these steps.
+"""

@@ -43,11 +43,13 @@ def stored_names(columns: Sequence[Column]) -> list[str]:
 
 def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
     """Return an array for each of the ``arrow_fields``."""
-    arrays, noted = [], {}
+    arrays = []
+    noted = {}
     for column in columns:
         codes, distinct = table.columns[column.field]
         values: list[Value] = [None] * len(distinct)
-        note_codes, notes = np.zeros(len(distinct), np.intp), {NO_NOTE: 0}
+        note_codes = np.zeros(len(distinct), np.intp)
+        notes = {NO_NOTE: 0}
         for code in np.flatnonzero(np.bincount(codes)).tolist():
             values[code], note = split_cell(distinct[code], column.kind)
             if note is not NO_NOTE:
@@ -68,15 +70,15 @@ def from_arrow(
         return FieldTable(stored.num_rows, {})
     row_notes, texts = _dictionary(stored[NOTES])
     objects = [_decode_notes(text) if isinstance(text, str) else {} for text in texts]
-    cells, numbers = {}, {}
+    cells = {}
+    numbers = {}
     for column in columns:
         note_codes, notes = _numbered([each.get(column.field, NO_NOTE) for each in objects])
         distinct: list[Cell]
-        if column.field in as_numbers and (doubles := _doubles(stored[column.name])) is not None:
-            numbers[column.field], cells[column.field] = (
-                doubles,
-                Cells(np.zeros(len(doubles), np.uint8), [None]),
-            )
+        doubles = _doubles(stored[column.name]) if column.field in as_numbers else None
+        if doubles is not None:
+            numbers[column.field] = doubles
+            cells[column.field] = Cells(np.zeros(len(doubles), np.uint8), [None])
             if notes != [NO_NOTE]:
                 note_codes = note_codes.take(row_notes)
                 is_replaced = np.array([note.irregular or note.text is not None for note in notes])
@@ -109,8 +111,9 @@ def converted(
     cells = dict(from_arrow(kept, stored).columns)
     row_count = stored.num_rows
     if missing := [field for field in kinds if field not in cells]:
-        row_count, added, _ = extract(missing, lines())
-        cells |= added
+        added = extract(missing, lines())
+        row_count = added.row_count
+        cells |= added.columns
     return to_arrow(new, FieldTable(row_count, cells))
 
 
@@ -133,7 +136,8 @@ def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]
 def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
     """Return a code for each row, and the value of each code. Arrow's own functions for this would
     import modules that delay a worker's first search by 0.1 s or more."""
-    codes, start = np.zeros(len(chunks), np.int32), 0
+    codes = np.zeros(len(chunks), np.int32)
+    start = 0
     known: dict[Value, int] = {None: 0}
     for chunk in chunks.chunks:
         if chunk.null_count < len(chunk):
@@ -150,7 +154,8 @@ def _doubles(chunks: pa.ChunkedArray) -> Floats | None:
     if chunks.type not in (pa.int64(), pa.float64()):
         return None
     kind = np.int64 if chunks.type == pa.int64() else np.float64
-    doubles, start = np.full(len(chunks), np.nan), 0
+    doubles = np.full(len(chunks), np.nan)
+    start = 0
     for chunk in chunks.chunks:
         if chunk.null_count < len(chunk):
             rows = _valid_rows(chunk)

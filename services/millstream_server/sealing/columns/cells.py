@@ -1,4 +1,10 @@
-"""A *cell* is everything that queries and counts can learn about one field of one line."""
+"""A *cell* is everything that queries and counts can learn about one field of one line.
+
+In the line ``{"status": 200}``, the cell of ``status`` is ``"200"``, and that of ``user`` is None.
+In ``{"level": "err"}``, the cell of ``level`` needs the general form, because the line is counted
+under ``ERROR`` but a query may also compare the text ``err``. An array of several values is
+``IRREGULAR``: only the parser can decide about its line.
+"""
 
 from collections.abc import Callable
 from enum import Enum

@@ -1,6 +1,9 @@
 """Chooses the fields that get a column: the frequent ones that are numbers or have few values.
 
 Ids, times and messages get none, because a column would store them a second time.
+
+For example, a sample of access logs may give ``method`` a text column and ``bytes`` an integer
+column, but ``request_id`` none.
 """
 
 import re
@@ -83,7 +86,8 @@ def _value_counts(cells: Cells) -> Counter[str]:
 
 def _kind(field: str, values: Counter[str]) -> Kind | None:
     """Return the type of a field's column, or None if it should have none."""
-    total, is_id = values.total(), _ID_NAME.search(field)
+    total = values.total()
+    is_id = _ID_NAME.search(field)
     has_few = total >= len(values) * (_LINES_PER_ID_MIN if is_id else _LINES_PER_VALUE_MIN)
     if is_id and not has_few:
         return None

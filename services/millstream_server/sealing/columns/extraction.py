@@ -3,6 +3,9 @@
 Looking up each field in each line would take too long. This module collects the inputs of each
 lookup in bulk, and asks the parser about one line for each distinct combination. The rules for
 aliases, wrappers and headers thus remain in the parser alone.
+
+For example, among a thousand JSON lines, the members that could hold the level may have only three
+combinations of values. The parser then reads three lines, and the others get the same cells.
 """
 
 from collections import defaultdict
@@ -73,7 +76,8 @@ def extract(
         values = [value or b"" for value in lines.values[rows[0] : rows[-1] + 1]]
         objects, plain = plain_objects(wanted, values, needs_other_members=bool(on_plain_json))
         if len(plain):
-            shape, parsed = Shape(None, rows[plain], [objects]), _ParsedLines(lines)
+            shape = Shape(None, rows[plain], [objects])
+            parsed = _ParsedLines(lines)
             for builder in builders:
                 builder.add(shape, parsed.__getitem__)
             if on_plain_json:
@@ -116,7 +120,7 @@ class _ParsedLines(dict[int, Line]):
         return self.setdefault(row, self._lines.line(row))
 
 
-class _Results:
+class _ParserResults:
     """The parser's results for lines with the same formats, and inputs of the same origins."""
 
     def __init__(self) -> None:
@@ -129,13 +133,15 @@ class _Results:
 
 
 class _ColumnBuilder:
+    """Collects the cells of one field, shape by shape."""
+
     def __init__(self, field: Field, header_codes: Integers, header_lists: list[Headers]) -> None:
         self.field = field
         # These values do not count as existing, or may equal a JSON constant beside them.
         self._special = {ZERO_IDS.get(field.name), "null", "true", "false"}
         self._header_codes = header_codes
         own = [
-            tuple([header for header in headers if header[0] in field.header_names])
+            tuple([(name, value) for name, value in headers if name in field.header_names])
             for headers in header_lists
         ]
         # Headers that all lines share are not an input.
@@ -143,15 +149,17 @@ class _ColumnBuilder:
         self._may_be_verbatim = not (field.is_level or any(own))
         self._codes = np.zeros(len(header_codes), np.int32)
         self._distinct: dict[Cell, int] = {IRREGULAR: 0}
-        self._results: dict[Hashable, _Results] = defaultdict(_Results)
+        self._results: dict[Hashable, _ParserResults] = defaultdict(_ParserResults)
 
     def cells(self) -> Cells:
         return Cells(self._codes, list(self._distinct))
 
     def add(self, shape: Shape, line_at: Callable[[int], Line]) -> None:
         """Fill the rows of a shape."""
-        rows, inputs = shape.rows, shape.inputs(self.field)
-        origins, columns = [origin for origin, _ in inputs], [values for _, values in inputs]
+        rows = shape.rows
+        inputs = shape.inputs(self.field)
+        origins = [origin for origin, _ in inputs]
+        columns = [values for _, values in inputs]
         if len(self._headers) > 1:
             columns.append(list(map(self._headers.__getitem__, self._header_codes[rows].tolist())))
         results = self._results[shape.formats, *origins]
@@ -159,10 +167,13 @@ class _ColumnBuilder:
         columns = columns or [[None]]
         keys = columns[0] if len(columns) == 1 else list(zip(*columns, strict=True))
         numbers = np.fromiter(map(results.numbers.__getitem__, keys), np.intp, len(keys))
-        if (known := len(results.codes)) < len(results.numbers):
+        known = len(results.codes)
+        if known < len(results.numbers):
             examples = np.empty(len(results.numbers), np.intp)
             examples[numbers] = np.arange(len(keys))
-            verbatim, distinct, codes = results.verbatim, self._distinct, []
+            verbatim = results.verbatim
+            distinct = self._distinct
+            codes = []
             for index in examples[known:].tolist():
                 key = keys[index]
                 # Most new values are numbers, which need few checks.

@@ -1,4 +1,9 @@
-"""The nanoseconds of many lines."""
+"""The nanoseconds of many lines.
+
+A record's timestamp has milliseconds, but its line may have a finer time, by which searches sort
+it. If the line has ``12:00:00.123456Z`` and the timestamp is that millisecond, the column holds
+456,000.
+"""
 
 import re
 from collections.abc import Sequence
@@ -36,14 +41,17 @@ class NanosColumn:
     def add(self, rows: Integers, objects: Objects) -> None:
         """Take the times of some rows that are plain JSON."""
         key = next((key for key in TIME_KEYS if key in objects.keys), None)
-        if key is not None and (times_ns := _uniform_times_ns(objects.values(key))) is not None:
+        times_ns = None if key is None else _uniform_times_ns(objects.values(key))
+        if times_ns is not None:
             times_ms, nanos = np.divmod(times_ns, NANOS_PER_MS)
             is_known = (nanos == 0) | (times_ms == self._timestamps_ms[rows])
             self._nanos[rows] = np.where(is_known, nanos, _UNKNOWN)
 
     def finish(self) -> NDArray[np.int32]:
         """Return the column."""
-        values, timestamps_ms, nanos = self._values, self._timestamps_ms, self._nanos
+        values = self._values
+        timestamps_ms = self._timestamps_ms
+        nanos = self._nanos
         rows = np.flatnonzero(nanos)
         patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
         found = map(re.Pattern.search, patterns, [values[row] or b"" for row in rows.tolist()])
@@ -69,7 +77,8 @@ def _uniform_times_ns(times: list[str]) -> Integers | None:
         joined = "\n".join([*times, ""]).encode()
     except TypeError:
         return None
-    zeroed, width = stringzilla.translate(joined, _ZERO_DIGITS), len(joined) // len(times)
+    zeroed = stringzilla.translate(joined, _ZERO_DIGITS)
+    width = len(joined) // len(times)
     notation = _NOTATION.fullmatch(zeroed, 0, width)
     if not notation or zeroed != notation[0] * len(times):
         return None

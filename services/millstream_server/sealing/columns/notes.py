@@ -1,6 +1,9 @@
 """Divides a cell into a value of its column's type, and a *note* that has the rest.
 
 Most cells need no note. A note does not repeat the value, so that many rows have the same note.
+
+For example, a column of floats stores ``1.50`` as 1.5 with the note ``{"decimals": 2}``, and
+``n/a`` as null with the note ``{"text": "n/a"}``.
 """
 
 import re
@@ -80,7 +83,8 @@ def spelled(value: Value, decimals: int | None = None) -> str | None:
 
 
 def _split_float(text: str) -> tuple[Value, Note]:
-    if not (found := _FLOAT.fullmatch(text)):
+    found = _FLOAT.fullmatch(text)
+    if not found:
         return None, Note(text=text)
     number = float(text) or 0.0  # A dictionary may not keep -0.0 and 0.0 apart.
     if spelled(number) == text:

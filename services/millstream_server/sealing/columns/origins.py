@@ -1,6 +1,9 @@
 """The *origin* of a line is what its headers contribute to its labels and metadata.
 
 Origins and the standard field columns together give the cells of each ``label_field``.
+
+For example, all lines that were pushed to Loki's API with the labels ``{app="shop"}`` and no
+metadata have one origin. A filter on ``app`` is evaluated once for that origin, not for each line.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -111,7 +114,8 @@ def with_labels(
     """Add a column for each label field to a table that has their ``line_fields``."""
     columns = dict(table.columns)
     for field in fields:
-        cells, name = origin_cells(field), label_name(field)
+        cells = origin_cells(field)
+        name = label_name(field)
         if name in DERIVED_FROM and None in cells.distinct:
             own = table.cells(DERIVED_FROM[name].name)
             both = Cells.of(

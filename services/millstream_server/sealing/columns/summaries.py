@@ -1,6 +1,10 @@
 """Summaries of a row group, which let a search skip it or count it without reading its rows.
 
 A summary is MessagePack. It names its fields, so it stays valid in a file with other columns.
+
+The *value summary* lists the distinct cells of each field that has few. If ``service`` is only ever
+``shop``, a search for ``service=mail`` skips the row group. The *count summary* has the number of
+rows for each period, level and service, which is all that a histogram of errors needs.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -26,7 +30,7 @@ _COUNTS_MAX = 1024
 _COUNTS_BYTES_MAX = 8192
 
 
-class _Counts(msgspec.Struct, array_like=True):
+class _CountSummary(msgspec.Struct, array_like=True):
     #: The combinations of cells of ``_COUNTED_FIELDS``.
     combinations: list[tuple[Cell, ...]]
     #: The smallest and the largest timestamp in each period.
@@ -39,7 +43,7 @@ class _Counts(msgspec.Struct, array_like=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_counts = msgspec.msgpack.Decoder(_Counts).decode
+_decode_counts = msgspec.msgpack.Decoder(_CountSummary).decode
 _decode_fields = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
 _decode_cells = msgspec.msgpack.Decoder(list[Cell]).decode
 
@@ -85,11 +89,12 @@ def _encoded_counts(
     groups, rows = group_rows(len(codes), [periods, codes])
     if len(rows) > _COUNTS_MAX:
         return None
-    first_ms, last_ms = sort_ms[period_rows], sort_ms[period_rows]
+    first_ms = sort_ms[period_rows]
+    last_ms = sort_ms[period_rows]
     np.minimum.at(first_ms, periods, sort_ms)
     np.maximum.at(last_ms, periods, sort_ms)
     arrays = (first_ms, last_ms, periods[rows], codes[rows], np.bincount(groups))
-    data = _encode(_Counts(combinations, *(array.tolist() for array in arrays)))
+    data = _encode(_CountSummary(combinations, *(array.tolist() for array in arrays)))
     return data if len(data) <= _COUNTS_BYTES_MAX else None
 
 

@@ -1,4 +1,8 @@
-"""Columns of cells in memory. A condition is evaluated once for each distinct cell."""
+"""Columns of cells in memory. A condition is evaluated once for each distinct cell.
+
+A column is dictionary-encoded. For example, the levels INFO, INFO, ERROR are the codes
+``[0, 0, 1]`` and two distinct cells, so ``level>=error`` is evaluated twice, even for many rows.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -87,10 +91,12 @@ def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, I
     if not row_count:
         return keys, keys
     # Sorting is needed only if an array with an element for each possible key would be too large.
-    key_count, dense_max = 1, 2 * row_count + 4096
+    key_count = 1
+    dense_max = 2 * row_count + 4096
     for column in columns:
         low = int(column.min())
-        if (size := int(column.max()) - low + 1) > dense_max:
+        size = int(column.max()) - low + 1
+        if size > dense_max:
             codes, size = _ranks(column)
         else:
             codes = column - low

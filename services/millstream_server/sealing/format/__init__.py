@@ -1,4 +1,4 @@
-"""The parts of the sealed segment format that need no pyarrow. ``sealing`` runs the jobs.
+"""The parts of the sealed segment format that need no pyarrow. ``worker`` runs the jobs.
 
 A sealed segment has three files:
 

@@ -79,7 +79,8 @@ class CachedFile:
 
     def read(self, position: int, length: int) -> bytes:
         """Read up to ``length`` verified bytes; fewer only at the end."""
-        if (extents := self._covering(position, length)) is None:
+        extents = self._covering(position, length)
+        if extents is None:
             raise NotCachedError(Missing(self._file, ((position, length),), is_index=True))
         return b"".join(
             self._read(extent, max(position, extent.position), min(position + length, extent.end))
@@ -92,7 +93,8 @@ class CachedFile:
             raise NotCachedError(Missing(self._file, absent, is_index))
 
     def _covering(self, position: int, length: int) -> tuple[Extent, ...] | None:
-        extents, end = self._extents, min(position + length, self.size())
+        extents = self._extents
+        end = min(position + length, self.size())
         first = last = bisect_right(extents, position, key=attrgetter("end"))
         while position < end:
             if last == len(extents) or extents[last].position > position:
@@ -102,7 +104,9 @@ class CachedFile:
         return extents[first:last]
 
     def _read(self, extent: Extent, position: int, end: int) -> bytes:
-        start, length = position - extent.position, end - position
+        """Read a part of one extent. A file of the cache is verified in whole blocks."""
+        start = position - extent.position
+        length = end - position
         if not extent.path:
             return extent.data[start : start + length]
         first, skipped = divmod(start, _CHECKED_BYTES)

@@ -144,7 +144,8 @@ def read_trailer(file: RangeReader) -> Trailer:
 def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
     """Return the manifest and the footer. Raises CorruptFileError, NewerFormatError and OSError."""
     tail = read_exactly(file, trailer.position, trailer.file_bytes - trailer.position)
-    encoded, footer = tail[: trailer.manifest_bytes], tail[trailer.manifest_bytes + _TRAILER.size :]
+    encoded = tail[: trailer.manifest_bytes]
+    footer = tail[trailer.manifest_bytes + _TRAILER.size :]
     if _digest(encoded, trailer.version, footer) != trailer.file_id:
         raise CorruptFileError("the checksum of the Parquet footer does not match")
     if trailer.version > FORMAT_VERSION:
@@ -156,7 +157,8 @@ def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
 
 def read_manifest(file: RangeReader) -> Manifest:
     """Return the verified manifest of a file. Raises the errors of ``read_tail``."""
-    return read_tail(file, read_trailer(file))[0]
+    manifest, _ = read_tail(file, read_trailer(file))
+    return manifest
 
 
 def verify_checksums(file: RangeReader) -> Manifest:
@@ -192,9 +194,11 @@ def read_chunks(file: RangeReader, group: RowGroup, leaves: Iterable[int]) -> di
 
 def read_exactly(file: RangeReader, position: int, length: int) -> bytes:
     """Read a range that must exist. Raises CorruptFileError and OSError."""
-    if position < 0 or len(data := file.read(position, length)) < length:
-        raise CorruptFileError("the Parquet file is truncated, or a length in it is wrong")
-    return data
+    if position >= 0:
+        data = file.read(position, length)
+        if len(data) >= length:
+            return data
+    raise CorruptFileError("the Parquet file is truncated, or a length in it is wrong")
 
 
 def _digest(manifest: bytes, version: int, footer: bytes) -> bytes:

@@ -2,6 +2,9 @@
 
 Batches merge as in compaction, but a batch is never divided. A follower's log then always ends
 where a batch of any other replica ends, or inside a merged batch, which that replica can divide.
+
+For example, a thousand small batches of one producer may become seven placeholders: the first
+batch, one for the next 994, and the last five, which ``needed_headers`` keeps apart.
 """
 
 from collections.abc import Iterable, Set
@@ -33,7 +36,8 @@ def needed_headers(
     offset of a follower. A producer's latest batches let a new replica detect duplicates.
     """
     needed: set[int] = set()
-    producers, end_offset = ProducerTable(), 0
+    producers = ProducerTable()
+    end_offset = 0
     for header in headers:
         if not needed:
             needed.add(header.base_offset)
@@ -49,7 +53,9 @@ def needed_headers(
     )
 
 
-class _Merged(Struct):
+class _MergedBatch(Struct):
+    """The batches that the next placeholder stands for, as far as they have been added."""
+
     first: BatchHeader
     first_append_ms: int
     append_ms: int
@@ -65,7 +71,7 @@ class OutlineBuilder:
     def __init__(self, needed: Set[int]) -> None:
         """``needed`` is the result of ``needed_headers``."""
         self._needed = needed
-        self._merged: _Merged | None = None
+        self._merged: _MergedBatch | None = None
 
     def add_verbatim(self, batch: bytes) -> list[bytes]:
         """Add a batch that stays as it is."""
@@ -85,7 +91,8 @@ class OutlineBuilder:
 
     def finish(self) -> list[bytes]:
         """Complete the merged batch, if there is one."""
-        merged, self._merged = self._merged, None
+        merged = self._merged
+        self._merged = None
         if merged is None:
             return []
         first = merged.first
@@ -102,10 +109,12 @@ class OutlineBuilder:
 
     def _merge(self, header: BatchHeader, placeholder: Placeholder) -> list[bytes]:
         done = [] if self._fits(header, placeholder.size_bytes) else self.finish()
-        append_ms, merged = header.append_timestamp_ms, self._merged
+        append_ms = header.append_timestamp_ms
+        merged = self._merged
         if merged is None:
             first_ms = append_ms - placeholder.append_span_ms
-            merged = self._merged = _Merged(header, first_ms, append_ms, header.max_timestamp_ms)
+            merged = _MergedBatch(header, first_ms, append_ms, header.max_timestamp_ms)
+            self._merged = merged
         merged.append_ms = max(merged.append_ms, append_ms)
         merged.max_timestamp_ms = max(merged.max_timestamp_ms, header.max_timestamp_ms)
         merged.next_offset = header.next_offset

@@ -1,4 +1,9 @@
-"""Builds the bitmap of a row group from its raw and its decoded text. No I/O."""
+r"""Builds the bitmap of a row group from its raw and its decoded text. No I/O.
+
+The bitmap is a Bloom filter of the text's windows. It includes the texts that escapes hide, so the
+record ``dead\u006cock`` sets the bits of ``deadlock`` too. If the hidden texts are uncertain, all
+bits are set, and every search reads the row group.
+"""
 
 from collections.abc import Iterable
 from math import ceil
@@ -53,7 +58,8 @@ def _without_repetitions(data: bytes) -> bytes:
     codes = np.frombuffer(data, np.uint8)
     is_cut = codes[:-1] == ord('"')
     is_cut &= codes[1:] == ord(":")
-    if not len(cuts := np.flatnonzero(is_cut)):
+    cuts = np.flatnonzero(is_cut)
+    if not len(cuts):
         return data
     bounds = np.concatenate([[0], cuts, [len(data)]])
     buffers = [None, pa.py_buffer(bounds), pa.py_buffer(data)]

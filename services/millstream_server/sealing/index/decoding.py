@@ -7,6 +7,9 @@ order until nothing new appears, so it need not know any format.
 It works on *fragments*, the texts between two quotes. Every escaped value begins after a quote, so
 escapes align in a fragment as they do for a parser. Escapes such as ``\n`` and ``\"`` stand for
 characters that no window contains, so fragments that have only those are not decoded.
+
+For example, the fragment ``dead\u001b[0mlock`` yields a text with a colour code in the first step,
+and ``deadlock`` in the second.
 """
 
 import json
@@ -48,17 +51,20 @@ def decoded_texts(data: bytes) -> list[bytes]:
     bytes_left = _GROWTH_MAX * len(data) + _EXTRA_BYTES
     for _ in range(_STEPS_MAX):
         decoded = [_unescaped(data), _without_colours(data), *_arrays(data)]
-        if not (data := BOUNDARY.join(filter(None, decoded))):
+        data = BOUNDARY.join(filter(None, decoded))
+        if not data:
             return texts
         texts.append(data)
-        if (bytes_left := bytes_left - len(data)) < 0:
+        bytes_left -= len(data)
+        if bytes_left < 0:
             break
     raise UncertainTextError
 
 
 def _unescaped(data: bytes) -> bytes:
     """Return the fragments with escapes, after one level of those is resolved."""
-    if not (fragments := _fragments_with(data, _ESCAPE_STARTS)):
+    fragments = _fragments_with(data, _ESCAPE_STARTS)
+    if not fragments:
         return b""
     escaped = b'","'.join(fragments).replace(b"\\\\", b"\\u005c")
     escaped = _LITERAL_BACKSLASH.sub(rb"\\u005c", escaped)
@@ -68,7 +74,8 @@ def _unescaped(data: bytes) -> bytes:
 
 def _without_colours(data: bytes) -> bytes:
     """Return the fragments with colour codes, after those are removed."""
-    if not (fragments := _fragments_with(data, _COLOUR_STARTS)):
+    fragments = _fragments_with(data, _COLOUR_STARTS)
+    if not fragments:
         return b""
     # Invalid bytes on both sides of a code must not become a character.
     joined = b'"'.join(fragments).decode("utf-8", "replace").encode()
@@ -100,7 +107,8 @@ def _fragments_with(data: bytes, starts: tuple[bytes, ...]) -> list[bytes]:
     for start in starts:
         end = 0
         while (position := stringzilla.find(data, start, end)) >= 0:
-            if (end := data.find(b'"', position)) < 0:
+            end = data.find(b'"', position)
+            if end < 0:
                 end = len(data)
             fragments.append(data[data.rfind(b'"', 0, position) + 1 : end])
     return list(dict.fromkeys(fragments))

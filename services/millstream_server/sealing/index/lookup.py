@@ -1,4 +1,9 @@
-"""Finds the row groups that may contain the texts that a query requires."""
+"""Finds the row groups that may contain the texts that a query requires.
+
+For example, a trace ID of 32 characters has 27 windows. They are looked up in four *rounds* of up
+to eight windows, and each window costs one read. A row group is ruled out as soon as its
+bitmap lacks a bit, so the first round is usually the only one for a file without the ID.
+"""
 
 from collections.abc import Iterable
 from functools import cached_property
@@ -22,7 +27,7 @@ _ROUNDS_MAX = 8
 _Groups = NDArray[np.int64]
 
 
-class _Round:
+class _LookupRound:
     """Some windows of a text, which are looked up together."""
 
     def __init__(self, windows: Windows) -> None:
@@ -42,7 +47,7 @@ class _Round:
 
 
 #: For each requirement, the rounds of each of its alternative texts.
-_Plan = list[list[list[_Round]]]
+_LookupPlan = list[list[list[_LookupRound]]]
 
 
 class TextLookup:
@@ -53,11 +58,11 @@ class TextLookup:
         self._required = list(map(list, required))
 
     @cached_property
-    def _plan(self) -> _Plan:
+    def _plan(self) -> _LookupPlan:
         return _plan_for(self._required, "utf-8")
 
     @cached_property
-    def _ascii_plan(self) -> _Plan:
+    def _ascii_plan(self) -> _LookupPlan:
         """Uses only the windows that are the same in every version of Unicode."""
         return _plan_for(self._required, "ascii")
 
@@ -69,23 +74,24 @@ class TextLookup:
             return remaining
         starts = np.array(index.slice_starts)
         for texts in self._plan if index.has_current_unicode else self._ascii_plan:
-            if not (excluded := set(remaining)):
+            if not remaining:
                 break
+            excluded = set(remaining)
             index.announce(stripe for rounds in texts for stripe in rounds[0].stripes)
             for rounds in texts:
                 possible = np.fromiter(excluded, np.int64)
-                for number, windows in enumerate(rounds):
+                for number, lookup_round in enumerate(rounds):
                     if not len(possible):
                         break
                     if number == 1:  # A text that has passed one round will probably pass all.
                         index.announce(stripe for later in rounds[1:] for stripe in later.stripes)
-                    possible = windows.narrow(index, starts, possible)
+                    possible = lookup_round.narrow(index, starts, possible)
                 excluded.difference_update(possible.tolist())
             remaining = [group for group in remaining if group not in excluded]
         return remaining
 
 
-def _plan_for(required: list[list[str]], encoding: str) -> _Plan:
+def _plan_for(required: list[list[str]], encoding: str) -> _LookupPlan:
     """Omit the sets with a text that has no window, and is thus possible everywhere."""
     sets = [
         [windows_in(folded(text.encode(encoding, "replace"))) for text in texts]
@@ -94,8 +100,8 @@ def _plan_for(required: list[list[str]], encoding: str) -> _Plan:
     return [list(map(_rounds_for, texts)) for texts in sets if texts and all(map(len, texts))]
 
 
-def _rounds_for(windows: Windows) -> list[_Round]:
+def _rounds_for(windows: Windows) -> list[_LookupRound]:
     """Spread each round over the whole text, because its rare part may be anywhere."""
     step = -(-len(windows) // _WINDOWS_PER_ROUND)
     count = min(step, _ROUNDS_MAX)
-    return [_Round(windows[number * step // count :: step]) for number in range(count)]
+    return [_LookupRound(windows[number * step // count :: step]) for number in range(count)]

@@ -2,6 +2,9 @@
 
 A text can only be in a row group that has all of the text's windows. Shorter windows would not help
 to find IDs, because a row group has most hexadecimal strings of up to four digits.
+
+For example, ``Timeout`` has the windows ``timeou`` and ``imeout``, and ``disk`` has none, so the
+index cannot rule it out.
 """
 
 from typing import NamedTuple
@@ -69,7 +72,8 @@ def windows_in(data: bytes) -> Windows:
 
 def distinct_windows(data: bytes) -> Windows:
     """Return each window of ASCII or folded data once."""
-    windows, count = np.empty(len(data), np.uint32), 0
+    windows = np.empty(len(data), np.uint32)
+    count = 0
     for start in range(0, len(data), _PIECE_BYTES):
         piece = windows_in(data[start : start + _PIECE_BYTES + _WINDOW_BYTES - 1])
         windows[count : count + len(piece)] = piece
@@ -82,7 +86,8 @@ def distinct_windows(data: bytes) -> Windows:
 
 def hashes_of(windows: Windows) -> Hashes:
     """Return two bits for each window that has a digit, and four for any other."""
-    stripes, fractions = [], []
+    stripes = []
+    fractions = []
     for selected, factors in ((windows, _FACTORS), (windows[windows & 1 == 1], _WORD_FACTORS)):
         mixed = selected ^ (selected >> 15)
         stripes += [selected // (2**32 // STRIPES)] * len(factors)

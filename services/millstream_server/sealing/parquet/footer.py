@@ -1,6 +1,9 @@
 """Builds a Parquet footer for row groups from several files. No I/O.
 
 pyarrow cannot copy a row group without decoding it and compressing it again.
+
+A merge therefore copies the bytes of the row group, and takes over its entry from the old footer.
+If the row group moves from byte 4 to byte 1,004, every position in that entry grows by 1,000.
 """
 
 from collections.abc import Sequence
@@ -8,16 +11,27 @@ from collections.abc import Sequence
 from millstream_server.sealing.format.manifest import MAGIC
 from millstream_server.sealing.parquet.thrift import Struct, decode_struct, encode_struct
 
-# The field numbers of FileMetaData, RowGroup, ColumnChunk and ColumnMetaData in parquet.thrift.
-_FILE_ROWS, _FILE_GROUPS = 3, 4
-_GROUP_CHUNKS, _GROUP_ROWS, _GROUP_POSITION, _GROUP_BYTES, _GROUP_ORDINAL = 1, 3, 5, 6, 7
-_CHUNK_POSITION, _CHUNK_METADATA = 2, 3
-_DATA_PAGE_POSITION, _DICTIONARY_PAGE_POSITION = 9, 11
+# The field numbers in parquet.thrift: of FileMetaData,
+_FILE_ROWS = 3
+_FILE_GROUPS = 4
+# of RowGroup,
+_GROUP_CHUNKS = 1
+_GROUP_ROWS = 3
+_GROUP_POSITION = 5
+_GROUP_BYTES = 6
+_GROUP_ORDINAL = 7
+# of ColumnChunk,
+_CHUNK_POSITION = 2
+_CHUNK_METADATA = 3
+# and of ColumnMetaData.
+_DATA_PAGE_POSITION = 9
+_DICTIONARY_PAGE_POSITION = 11
 
 
 def group_entries(footer: bytes) -> list[Struct]:
     """Return a footer's entry for each row group."""
-    entries: list[Struct] = decode_struct(footer)[0].values[_FILE_GROUPS].items
+    file, _ = decode_struct(footer)
+    entries: list[Struct] = file.values[_FILE_GROUPS].items
     return entries
 
 
@@ -35,7 +49,8 @@ def with_groups(footer: bytes, entries: Sequence[Struct]) -> bytes:
             ):
                 if fields.get(field):  # An unused position is zero or absent.
                     fields[field] += shift
-        group[_GROUP_POSITION], group[_GROUP_ORDINAL] = position, number
+        group[_GROUP_POSITION] = position
+        group[_GROUP_ORDINAL] = number
         position += group[_GROUP_BYTES]
     file, _ = decode_struct(footer)
     file.values[_FILE_GROUPS].items[:] = entries

@@ -27,7 +27,8 @@ from millstream_server.sealing.rows.buffers import (
 from millstream_server.sealing.rows.schema import Rows
 
 _TIME = pa.timestamp("ms", "UTC")
-_TIME_MS_MIN, _TIME_MS_MAX = -62_135_596_800_000, 253_402_300_799_999
+_TIME_MS_MIN = -62_135_596_800_000
+_TIME_MS_MAX = 253_402_300_799_999
 _AS_BYTES = {name: f"{name}_bytes" for name in (schema.KEY, schema.VALUE, schema.HEADERS)}
 _EXACT_TIMES = (schema.CREATE_TIME, schema.SORT_TIME)
 
@@ -110,7 +111,8 @@ def _exact_ms(name: str, stored: Rows) -> Numbers:
     time_ms = numbers_of(stored[schema.TIMESTAMP])
     if name not in stored:
         return time_ms
-    exact_ms, is_null = numbers_of(stored[name]), nulls_of(stored[name])
+    exact_ms = numbers_of(stored[name])
+    is_null = nulls_of(stored[name])
     return exact_ms if is_null is None else np.where(is_null, time_ms, exact_ms)
 
 
@@ -120,7 +122,8 @@ def _text_and_bytes(column: pa.Array, text_type: pa.DataType) -> tuple[pa.Array,
     try:
         text.validate(full=True)
     except pa.ArrowInvalid:
-        is_binary, indexes = _is_binary(column), np.arange(len(column))
+        is_binary = _is_binary(column)
+        indexes = np.arange(len(column))
         text = column.take(number_array(indexes, pa.int64(), is_binary)).view(text_type)
         return text, column.take(number_array(indexes, pa.int64(), ~is_binary))
     return text, pa.nulls(len(column), column.type)

@@ -1,4 +1,9 @@
-"""Reads the columns of row groups. Every byte is verified before pyarrow parses it."""
+"""Reads the columns of row groups. Every byte is verified before pyarrow parses it.
+
+pyarrow never sees the file itself. To read the column ``value`` of one row group, ``SealedFile``
+reads that column chunk, compares it with the manifest's checksum, and gives pyarrow a file that has
+only those bytes. Corruption therefore raises CorruptFileError, and never reaches pyarrow.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
@@ -47,11 +52,14 @@ class Recent(Generic[T]):
         """Return a value. ``load`` returns a missing value and its size."""
         if key in self._entries:
             self._entries.move_to_end(key)
-            return self._entries[key][0]
-        value, size_bytes = self._entries[key] = load()
+            value, _ = self._entries[key]
+            return value
+        value, size_bytes = load()
+        self._entries[key] = (value, size_bytes)
         self.size_bytes += size_bytes
         while self.size_bytes > self._bytes_max:
-            self.size_bytes -= self._entries.popitem(last=False)[1][1]
+            _, (_, evicted_bytes) = self._entries.popitem(last=False)
+            self.size_bytes -= evicted_bytes
         return value
 
 
@@ -101,7 +109,8 @@ class SealedFile:
         NewerFormatError."""
         self._file = file
         self._cache = cache or ReadCache()
-        self._trailer = trailer = read_trailer(file)
+        trailer = read_trailer(file)
+        self._trailer = trailer
         self.id = trailer.file_id
         self.manifest = self._cache.manifests.get(trailer, lambda: _read_manifest(file, trailer))
         self.groups = self.manifest.groups
@@ -119,7 +128,8 @@ class SealedFile:
     @cached_property
     def group_entries(self) -> list[Struct]:
         """The footer's entry for each row group."""
-        return group_entries(read_tail(self._file, self._trailer)[1])
+        _, footer = read_tail(self._file, self._trailer)
+        return group_entries(footer)
 
     def groups_in(self, start_offset: int, end_offset: int) -> range:
         """Return the numbers of the row groups that overlap a range of offsets."""
@@ -190,14 +200,17 @@ class SealedFile:
 
 
 def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[Manifest, int]:
-    return read_tail(file, trailer)[0], _MANIFEST_GROWTH * trailer.manifest_bytes
+    manifest, _ = read_tail(file, trailer)
+    return manifest, _MANIFEST_GROWTH * trailer.manifest_bytes
 
 
 def _read_footer(file: RangeReader, trailer: Trailer) -> tuple[_Footer, int]:
     _, footer = read_tail(file, trailer)
     metadata = pq.read_metadata(pa.BufferReader(MAGIC + footer))
     leaves: dict[str, list[int]] = {}
-    texts, count, record_columns = [], 0, set(STORED.names)
+    texts = []
+    count = 0
+    record_columns = set(STORED.names)
     for field in metadata.schema.to_arrow_schema():
         leaves[field.name] = [*range(count, count + _leaf_count(field.type))]
         count += len(leaves[field.name])

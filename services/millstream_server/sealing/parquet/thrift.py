@@ -1,13 +1,26 @@
 """Thrift's compact protocol, as far as a Parquet footer uses it. No I/O.
 
 Values are decoded without a schema, so fields that a later version of Parquet adds are preserved.
+
+A field begins with one byte: the distance from the previous field's number, and the type. For
+example, ``15 04 00`` is a struct whose field 1 is the 32-bit integer 2, in zigzag encoding.
 """
 
 from typing import Any, NamedTuple
 
 from millstream.record.wire import encode_varint
 
-_TRUE, _FALSE, _BYTE, _I16, _I32, _I64, _DOUBLE, _BINARY, _LIST, _STRUCT = *range(1, 10), 12
+# The numbers of the types.
+_TRUE = 1
+_FALSE = 2
+_BYTE = 3
+_I16 = 4
+_I32 = 5
+_I64 = 6
+_DOUBLE = 7
+_BINARY = 8
+_LIST = 9
+_STRUCT = 12
 # A boolean field has its value in its type.
 _FIXED_BYTES = {_TRUE: 0, _FALSE: 0, _BYTE: 1, _DOUBLE: 8}
 _NIBBLE_MAX = 15
@@ -29,18 +42,25 @@ class List(NamedTuple):
 
 def decode_struct(data: bytes, at: int = 0) -> tuple[Struct, int]:
     """Return the struct at a position of valid data, and its end."""
-    types, values = struct = Struct({}, {})
+    struct = Struct(types={}, values={})
     number = 0
     while head := data[at]:
-        number, at = (number + (head >> 4), at + 1) if head >> 4 else _decode(_I16, data, at + 1)
-        types[number] = kind = head & _NIBBLE_MAX
-        values[number], at = _decode(kind, data, at)
+        at += 1
+        step = head >> 4
+        if step:
+            number += step
+        else:
+            number, at = _decode(_I16, data, at)
+        kind = head & _NIBBLE_MAX
+        struct.types[number] = kind
+        struct.values[number], at = _decode(kind, data, at)
     return struct, at + 1
 
 
 def encode_struct(struct: Struct) -> bytes:
     """Reverse ``decode_struct``."""
-    data, previous = bytearray(), 0
+    data = bytearray()
+    previous = 0
     for number, kind in struct.types.items():
         if 0 < number - previous <= _NIBBLE_MAX:
             data.append((number - previous) << 4 | kind)
@@ -58,14 +78,19 @@ def _decode(kind: int, data: bytes, at: int) -> tuple[Any, int]:
     if kind == _STRUCT:
         return decode_struct(data, at)
     if kind == _LIST:
-        size, found, at = data[at] >> 4, List(data[at] & _NIBBLE_MAX, []), at + 1
+        size = data[at] >> 4
+        found = List(data[at] & _NIBBLE_MAX, [])
+        at = at + 1
         if size == _NIBBLE_MAX:
             size, at = _varint(data, at)
         for _ in range(size):  # A boolean item takes a byte.
             item, at = _decode(max(_BYTE, found.item_type), data, at)
             found.items.append(item)
         return found, at
-    size, at = _varint(data, at) if kind == _BINARY else (_FIXED_BYTES[kind], at)
+    if kind == _BINARY:
+        size, at = _varint(data, at)
+    else:
+        size = _FIXED_BYTES[kind]
     return data[at : at + size], at + size
 
 
@@ -73,7 +98,9 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
     """Unlike the lengths in a batch, these numbers have up to 64 bits."""
     number = shift = 0
     while (byte := data[at]) & 0x80:
-        number, shift, at = number | (byte & 0x7F) << shift, shift + 7, at + 1
+        number |= (byte & 0x7F) << shift
+        shift += 7
+        at += 1
     return number | byte << shift, at + 1
 
 

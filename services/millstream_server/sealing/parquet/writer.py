@@ -78,7 +78,8 @@ class SealedFileWriter:
     def write(self, rows: Rows) -> None:
         """Write a row group. It needs the record columns, the nanoseconds and the field columns."""
         stored, used = to_stored(rows)
-        offsets, sort_ms = numbers_of(rows[schema.OFFSET]), numbers_of(rows[schema.SORT_TIME])
+        offsets = numbers_of(rows[schema.OFFSET])
+        sort_ms = numbers_of(rows[schema.SORT_TIME])
         self._fingerprints[len(self._groups)] = _fingerprint(rows)
         self._groups.append(
             RowGroup(
@@ -123,11 +124,11 @@ class SealedFileWriter:
         sealed = SealedFile(self._target)
         for number, group in enumerate(self._groups):
             rows = sealed.read(number, schema.RECORDS.names)
-            if (
-                sealed.groups[number].chunks != group.chunks
-                if number in self._copied
-                else _fingerprint(rows) != self._fingerprints[number]
-            ):
+            if number in self._copied:
+                is_intact = sealed.groups[number].chunks == group.chunks
+            else:
+                is_intact = _fingerprint(rows) == self._fingerprints[number]
+            if not is_intact:
                 raise CorruptFileError(f"row group {number} does not have the written records")
         return sealed
 
@@ -145,7 +146,9 @@ class SealedFileWriter:
         """pyarrow reveals the bounds of the column chunks only in the footer."""
         position = len(MAGIC)
         for number, group in enumerate(self._groups):
-            start, chunks, columns = position, [], metadata.row_group(number)
+            start = position
+            chunks = []
+            columns = metadata.row_group(number)
             for leaf in range(columns.num_columns):
                 column = columns.column(leaf)
                 if (column.dictionary_page_offset or column.data_page_offset) != position:

@@ -1,4 +1,14 @@
-"""Validates the payload of a stored batch, and decides how it can be rebuilt from rows."""
+"""Validates the payload of a stored batch, and decides how it can be rebuilt from rows.
+
+The usual batch becomes rows and a placeholder that can merge with its neighbours. Unusual batches
+keep more, so that consumers still receive the same records:
+
+- A batch of more than 2 MiB, or a Kafka batch that does not fit Millstream's columns, is rebuilt in
+  its own codec and format.
+- A batch whose header does not follow from its rows keeps a placeholder of its own.
+- A batch that cannot be rebuilt exactly, such as a malformed Kafka batch, gets rows for searches
+  but also stays in the outline.
+"""
 
 from array import array
 from collections.abc import Sequence
@@ -54,8 +64,10 @@ class DecodedBatch(NamedTuple):
 
 def decode_batch(batch: bytes, header: BatchHeader) -> DecodedBatch:
     """Decode a batch with records. Raises ValueError if consumers cannot decode it either."""
-    count, payload = header.record_count, uncompressed(batch, header)
-    is_exact, fits_columns = len(payload) <= PAYLOAD_BYTES_MAX, True
+    count = header.record_count
+    payload = uncompressed(batch, header)
+    is_exact = len(payload) <= PAYLOAD_BYTES_MAX
+    fits_columns = True
     deltas: Sequence[int]
     if header.is_kafka:
         payload, deltas, is_well_formed, fits_columns = _from_kafka(payload, count)
@@ -70,14 +82,14 @@ def decode_batch(batch: bytes, header: BatchHeader) -> DecodedBatch:
     offset_deltas = records.offset_deltas
     _check_offsets(offset_deltas, header)
     size_bytes = header.payload_start + max(len(payload), _RECORD_BYTES_MIN * count)
-    placeholder = Placeholder(
-        size_bytes,
-        0 if is_plain else header.attributes & (CODEC_MASK | ATTRIBUTE_KAFKA),
-        can_merge=is_plain
-        and not any(offset_deltas[:4])
+    can_merge = (
+        is_plain
+        and not any(offset_deltas[:4])  # The first record is at the base offset.
         and high - low <= TIMESTAMP_DELTA_MS_MAX
-        and header.base_timestamp_ms + high <= header.max_timestamp_ms,
+        and header.base_timestamp_ms + high <= header.max_timestamp_ms
     )
+    encoding = 0 if is_plain else header.attributes & (CODEC_MASK | ATTRIBUTE_KAFKA)
+    placeholder = Placeholder(size_bytes, encoding, can_merge=can_merge)
     return DecodedBatch(
         header,
         placeholder if is_exact else None,
@@ -98,7 +110,8 @@ def _from_kafka(records: bytes, count: int) -> tuple[bytes, Sequence[int], bool,
     try:
         columns = kafka_records.decode(records, count, names_kept, strict=True)
     except CorruptRecordsError:
-        columns, is_well_formed = kafka_records.decode(records, count, names_kept), False
+        columns = kafka_records.decode(records, count, names_kept)
+        is_well_formed = False
     keys, values, deltas, headers, _ = columns
     assert values is not None
     try:

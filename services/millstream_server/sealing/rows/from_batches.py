@@ -1,4 +1,9 @@
-"""Joins the columns of decoded batches into rows."""
+"""Joins the columns of decoded batches into rows.
+
+A batch already stores its values as one buffer with end positions, much as Arrow does. So the
+buffers are concatenated, and no single record is touched. For example, batches whose values end at
+``[3, 8]`` and ``[4]`` give one array with the bounds ``[0, 3, 8, 12]``.
+"""
 
 from collections.abc import Sequence
 

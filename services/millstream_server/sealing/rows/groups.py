@@ -47,7 +47,7 @@ def is_full(size_bytes: int, group_bytes: int) -> bool:
 
 class Grouper:
     """Forms row groups of a target size. It holds back half a group, so that the last group is
-    not small unless it is the only one."""
+    not small unless it is the only one. With a target of 4 MiB, 9 MiB become groups of 4 and 5."""
 
     def __init__(self, group_bytes: int) -> None:
         self._group_bytes = group_bytes
@@ -69,7 +69,8 @@ class Grouper:
             yield self._take(self.pending_bytes)
 
     def _take(self, size_bytes: int) -> Rows:
-        taken, rest_bytes = [], self.pending_bytes - size_bytes
+        taken = []
+        rest_bytes = self.pending_bytes - size_bytes
         while self.pending_bytes > rest_bytes:
             rows, sizes = self._parts.pop(0)
             count = int(sizes.cumsum().searchsorted(self.pending_bytes - rest_bytes)) + 1

@@ -24,7 +24,8 @@ def lines_of(rows: Rows) -> Lines:
 
 def header_lists(rows: Rows) -> list[Headers] | None:
     """Return the headers of each row, or None if no row has any."""
-    if not len(items := rows[schema.HEADERS].values):
+    items = rows[schema.HEADERS].values
+    if not len(items):
         return None
     names, contents = (each.dictionary_encode(null_encoding="encode") for each in items.flatten())
     texts = [(raw or b"").decode("utf-8", "replace") for raw in _listed(names.dictionary)]
@@ -52,6 +53,7 @@ def _listed(column: pa.Array) -> list[bytes | None]:
     bounds, data, is_null = strings_of(column)
     read = BytesIO(data[bounds[0] : bounds[-1]]).read
     items: list[bytes | None] = list(map(read, np.diff(bounds).tolist()))
-    for index in () if is_null is None else np.flatnonzero(is_null).tolist():
-        items[index] = None
+    if is_null is not None:
+        for index in np.flatnonzero(is_null).tolist():
+            items[index] = None
     return items

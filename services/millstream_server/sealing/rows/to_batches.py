@@ -1,4 +1,10 @@
-"""Rebuilds the batches that placeholders stand for."""
+"""Rebuilds the batches that placeholders stand for.
+
+A placeholder for one batch gives that batch again. A merged placeholder gives one batch for each
+second in which its records were appended, because a batch has only one append time. For example, a
+hundred batches that arrived within three seconds come back as three or four. If the append times
+are the records' timestamps, there is a batch for each millisecond instead.
+"""
 
 from collections.abc import Iterator
 from itertools import pairwise, repeat
@@ -115,7 +121,8 @@ class BatchBuilder:
 
     def _header_columns(self, start: int, end: int) -> _Pieces:
         bounds, names, values = self._headers
-        low, high = int(bounds[start]), int(bounds[end])
+        low = int(bounds[start])
+        high = int(bounds[end])
         if low == high:
             return []
         pieces = _numbers(HeaderColumns.RECORD_ENDS_FIELD_NUMBER, bounds[start + 1 : end + 1] - low)

@@ -1,6 +1,10 @@
 """Rebuilds the batches of an archived segment from the broker's block cache.
 
 These jobs raise NotCachedError and JobError, whose path is the key of an object.
+
+A consumer should not wait for a whole file. So a first job divides the segment into *pieces*, each
+of which is about one row group and its part of the outline. To serve an offset, the broker
+downloads the piece that contains it, and a second job fills the batches from that offset on.
 """
 
 from collections.abc import Iterator
@@ -33,9 +37,11 @@ def divide(job: DivideJob, files: Files, cache: ReadCache | None) -> Divided:
         sealed = SealedFile(CachedFile(files, job.parquet), cache)
     pieces: list[Piece] = []
     batches: list[PlacedBatch] = []
+    # The row groups of the last placeholder among these batches.
     groups = range(0)
     for placed in _headers(job, files):
-        header, own = placed.header, range(0)
+        header = placed.header
+        own = range(0)
         if is_placeholder(header):
             own = sealed.groups_in(header.base_offset, header.next_offset)
         if batches and (
@@ -44,7 +50,8 @@ def divide(job: DivideJob, files: Files, cache: ReadCache | None) -> Divided:
             or placed.position - batches[0].position >= _PIECE_OUTLINE_BYTES
         ):
             pieces.append(_piece(job, sealed, batches, groups))
-            batches, groups = [], range(0)
+            batches = []
+            groups = range(0)
         batches.append(placed)
         groups = own or groups
     return Divided((*pieces, _piece(job, sealed, batches, groups)))
@@ -70,7 +77,8 @@ def fill_piece(job: FillPieceJob, files: Files, cache: ReadCache | None) -> Fill
 def _headers(job: DivideJob, files: Files) -> Iterator[PlacedBatch]:
     """Yield the batches that cover the segment's offsets. If the segment was cut from a longer one,
     its outline begins below them."""
-    outline, offset = CachedFile(files, job.outline), job.base_offset
+    outline = CachedFile(files, job.outline)
+    offset = job.base_offset
     with blaming(job.outline.file.key):
         for placed in walk_headers(outline, 0, outline.size()):
             if placed.header.base_offset <= offset < placed.header.next_offset:
@@ -92,13 +100,12 @@ def _batches(
 
 
 def _piece(job: DivideJob, sealed: SealedFile, batches: list[PlacedBatch], groups: range) -> Piece:
-    first, last = batches[0], batches[-1]
+    first = batches[0]
+    last = batches[-1]
     start = end = 0
     if groups:
-        start, end = (
-            sealed.groups[groups[0]].position,
-            sealed.groups[groups[-1]].chunk_positions[-1],
-        )
+        start = sealed.groups[groups[0]].position
+        end = sealed.groups[groups[-1]].chunk_positions[-1]
     times_ms = (newest_record_ms(placed.header, job.log_append_time) for placed in batches)
     return Piece(
         base_offset=max(job.base_offset, first.header.base_offset),

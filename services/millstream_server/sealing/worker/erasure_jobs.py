@@ -24,7 +24,8 @@ from millstream_server.storage.batches.trimmed_batches import trimmed
 
 def find_erased(job: FindErasedJob, files: Files) -> FoundErased:
     """Find out whether a segment still has one of the erased records."""
-    erased, placeholders = job.erased, []
+    erased = job.erased
+    placeholders = []
     for batch, header in source_batches(files, job.source):
         if not erased_offsets(header, erased):
             continue
@@ -43,7 +44,8 @@ def find_erased(job: FindErasedJob, files: Files) -> FoundErased:
 
 def row_offsets(sealed: SealedFile, header: BatchHeader) -> list[int]:
     """Return the offsets of the rows that a batch of the outline has."""
-    offsets, bounds = [], (header.base_offset, header.next_offset)
+    offsets = []
+    bounds = (header.base_offset, header.next_offset)
     for group in sealed.groups_in(*bounds):
         rows = between(sealed.read_cached(group, (schema.OFFSET,)), *bounds)
         offsets += numbers_of(rows[schema.OFFSET]).tolist()

@@ -20,8 +20,9 @@ class Filler:
 
     def __init__(self, sealed: SealedFile) -> None:
         self._sealed = sealed
-        # The row group that was used last.
-        self._current: tuple[int, BatchBuilder] | None = None
+        # The row group that was used last, and its builder.
+        self._last_group = -1
+        self._last_builder: BatchBuilder | None = None
 
     def batches(
         self, batch: bytes, header: BatchHeader, end_offset: int = sys.maxsize
@@ -33,16 +34,18 @@ class Filler:
         return self._builder(header).batches(header, read_placeholder(batch, header), end_offset)
 
     def _builder(self, header: BatchHeader) -> BatchBuilder:
-        offsets, read = (header.base_offset, header.next_offset), self._sealed.read_cached
+        offsets = (header.base_offset, header.next_offset)
+        read = self._sealed.read_cached
         groups = self._sealed.groups_in(*offsets)
         if not groups:
             raise missing_rows(header.base_offset)
         if len(groups) > 1:
             parts = [between(read(group, BATCH_COLUMNS), *offsets) for group in groups]
             return BatchBuilder(concatenated(parts))
-        if self._current is None or self._current[0] != groups[0]:
-            self._current = groups[0], BatchBuilder(read(groups[0], BATCH_COLUMNS))
-        return self._current[1]
+        if self._last_builder is None or self._last_group != groups.start:
+            self._last_builder = BatchBuilder(read(groups.start, BATCH_COLUMNS))
+            self._last_group = groups.start
+        return self._last_builder
 
 
 def fill(job: FillJob, files: Files, cache: ReadCache | None) -> Filled:
@@ -50,7 +53,8 @@ def fill(job: FillJob, files: Files, cache: ReadCache | None) -> Filled:
     pieces: list[bytes] = []
     with reading(files, job.parquet_path) as file:
         sealed = SealedFile(file, cache)
-        filler, groups = Filler(sealed), set()
+        filler = Filler(sealed)
+        groups = set()
         for _, start, end in iterate_frames(job.frames):
             batch = job.frames[start:end]
             header = parse_header(batch)

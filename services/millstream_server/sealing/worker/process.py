@@ -9,7 +9,8 @@ from millstream_server.sealing.worker.run import run_job
 
 def main() -> None:
     """Run jobs until the broker closes the socket."""
-    files, cache = SystemFiles(), ReadCache()
+    files = SystemFiles()
+    cache = ReadCache()
     serve(lambda task: encode(run_job(decode_job(task), files, cache)))
 
 

@@ -3,6 +3,10 @@
 A first pass reads only headers, to find those that must stay. The second pass writes the outline
 and the rows. They refer to each other only by offset, so placeholders and row groups merge
 independently. The job holds about two row groups in memory, and the index.
+
+For example, to trim a sealed segment at offset 1,500, the job drops the rows below that offset. It
+fills the placeholder that contains the offset, and seals its remaining records again. The later
+placeholders are copied, and so are the later row groups if the field columns stay the same.
 """
 
 from collections.abc import Iterable, Sequence
@@ -52,7 +56,7 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
         writing(files, job.target.parquet) as parquet,
         closing(RowOutput(parquet, index, _inherited_columns(job, files), job.group_bytes)) as rows,
     ):
-        sealed = _Rewrite(job, files, outline, rows).run()
+        sealed = _SegmentRewriter(job, files, outline, rows).run()
         with blaming(outline.path, FailureKind.BAD_OUTPUT):
             offsets = job.sources[0].base_offset, job.sources[-1].end_offset
             written = batches_in(outline.file, outline.size(), *offsets)
@@ -82,7 +86,9 @@ def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None
     return merged_columns(known, STORED.names) if known else None
 
 
-class _Rewrite:
+class _SegmentRewriter:
+    """Sends each batch of the sources to the outline, and its committed records to the rows."""
+
     def __init__(self, job: RewriteJob, files: Files, outline: Target, rows: RowOutput) -> None:
         self._job = job
         self._files = files
@@ -155,7 +161,8 @@ class _Rewrite:
     def _flush_decoded(self) -> None:
         if self._decoded:
             rows = rows_from(self._decoded, log_append_time=self._job.log_append_time)
-            self._decoded, self._decoded_bytes = [], 0
+            self._decoded = []
+            self._decoded_bytes = 0
             self._rows.add(rows)
 
     # -- sealed segments -------------------------------------------------------------------------
@@ -168,7 +175,8 @@ class _Rewrite:
     def _copy_sealed(self, source: SealedSource, sealed: SealedFile) -> None:
         """A batch that loses some of its rows is filled and sealed again. The rows between such
         batches are copied."""
-        start_offset = rows_start = self._job.start_offset
+        start_offset = self._job.start_offset
+        rows_start = start_offset  # The rows from here on have not been copied yet.
         reusable = self._reusable(source, sealed)
         undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
         filler = Filler(sealed)
@@ -208,7 +216,9 @@ class _Rewrite:
         ]
 
     def _copy_rows(self, sealed: SealedFile, reusable: Sequence[Reusable], offsets: range) -> None:
-        for number in sealed.groups_in(offsets.start, offsets.stop) if offsets else ():
+        if not offsets:
+            return
+        for number in sealed.groups_in(offsets.start, offsets.stop):
             self._flush_decoded()
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop

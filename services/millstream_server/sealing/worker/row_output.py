@@ -1,4 +1,9 @@
-"""Writes the rows of a rewrite: forms row groups, and derives their columns and their index."""
+"""Writes the rows of a rewrite: forms row groups, and derives their columns and their index.
+
+Deriving the field columns, the summaries and the bitmap means parsing the lines, so a merge reuses
+them where it can. A full row group with the same columns is copied as bytes. If the new file has
+one more column, only that field is extracted, and the bitmap is still reused.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import cache
@@ -104,7 +109,8 @@ class RowOutput:
     def _open(self) -> SealedFileWriter:
         if self._writer is None:
             columns = self._columns or ()
-            fields, metadata = arrow_fields(columns), footer_metadata(columns)
+            fields = arrow_fields(columns)
+            metadata = footer_metadata(columns)
             self._writer = SealedFileWriter(self._parquet, fields, metadata)
         return self._writer
 
@@ -124,18 +130,21 @@ def _derive(
     rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: Reusable
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
-    names, sort_ms = stored_names(columns), numbers_of(rows[schema.SORT_TIME])
+    names = stored_names(columns)
+    sort_ms = numbers_of(rows[schema.SORT_TIME])
     nanos: Integers
     if reusable.columns is None:
         own = NanosColumn(lines().values, sort_ms)
         table = extract([column.field for column in columns], lines(), on_plain_json=own.add)
-        derived, nanos = dict(zip(names, to_arrow(columns, table), strict=True)), own.finish()
+        derived = dict(zip(names, to_arrow(columns, table), strict=True))
+        nanos = own.finish()
     else:
         arrays = converted(reusable.columns, pa.table(rows), columns, lines)
         derived = dict(zip(names, arrays, strict=True))
         if reusable.summaries is not None and reusable.columns == columns:
             return derived, reusable.summaries
-        table, nanos = from_arrow(columns, pa.table(derived)), numbers_of(rows[schema.NANOS])
+        table = from_arrow(columns, pa.table(derived))
+        nanos = numbers_of(rows[schema.NANOS])
     if reusable.columns is not None and reusable.summaries is not None:
         streams = reusable.summaries.streams
     else:

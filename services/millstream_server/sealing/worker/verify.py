@@ -21,7 +21,9 @@ from millstream_server.storage.segment.scan import scan_batches
 def verify(job: VerifyJob, files: Files) -> Verified:
     """Verify a segment, or run one step of that. Raises JobError."""
     with reading(files, job.paths.parquet) as file:
-        sealed, read_bytes, needs_refresh = SealedFile(file), 0, False
+        sealed = SealedFile(file)
+        read_bytes = 0
+        needs_refresh = False
         if not job.first_group:
             sealed.verify_start()
             index, read_bytes = read_index(files, job.paths.index, sealed, verify_all=True)

@@ -175,13 +175,15 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
 
 def hint_about_value(field: str, value: str) -> str | None:
     """Return a hint about the unquoted value of ``field=value``, if it needs one."""
-    field, value = _shortened(field), _shortened(value)
+    field = _shortened(field)
+    value = _shortened(value)
     as_text = f"{field}={value} is compared as one value."
     if "," in value or (value.startswith("[") and value.endswith("]")):
         items = list(filter(None, value.strip("()[]{}").split(",")))
         listed = ", ".join(items) if len(items) > 1 else "a, b"
         return f"{as_text} For a list of values, write {field} in ({listed})."
-    if (found := _RANGE.fullmatch(value)) and int(found[1]) < int(found[2]):
+    found = _RANGE.fullmatch(value)
+    if found and int(found[1]) < int(found[2]):
         return f"{as_text} For a range, write {field}>={found[1]} {field}<={found[2]}."
     if value.endswith("?") or (value.startswith("%") and value.endswith("%")):
         return f"{as_text} The only wildcard is *."

@@ -23,8 +23,10 @@ from millstream_server.search.language.values import (
 
 def labels_of(field: Field, line: Line) -> list[str]:
     """Return the distinct values under which a line counts. A missing field counts as empty."""
-    if field.is_level and (rank := line_rank(line, field)[0]) is not None:
-        return [LEVELS[rank][0].upper()]
+    if field.is_level:
+        rank, _ = line_rank(line, field)
+        if rank is not None:
+            return [LEVELS[rank][0].upper()]
     texts = field.shown_texts(line)
     if len(texts) <= 1:
         return [label_for(texts[0]) if texts else ""]

@@ -36,7 +36,8 @@ def scientific_parts(plain: str) -> list[str]:
     if "e" in plain or not _NUMBER.fullmatch(plain):
         return []
     digits = plain.replace(".", "").strip("-0") or "0"
-    first, rest = digits[0], digits[1:]
+    first = digits[0]
+    rest = digits[1:]
     exponent = Decimal(plain).adjusted()
     if rest:
         mantissa = f"{first}.{rest}"

@@ -39,7 +39,8 @@ class HasMember(Equals):
 
 class _FieldAtAnyDepth(Field):
     def texts(self, line: Line) -> list[str]:
-        texts, whole = super().texts(line), f"{self.name}."
+        texts = super().texts(line)
+        whole = f"{self.name}."
         # Each value comes with the ends of the name that remain after the keys above it.
         pending: list[tuple[Any, list[str]]] = [(layer.fields, []) for layer in line.layers]
         while pending:

@@ -54,7 +54,8 @@ class _ScreenText:
     def matched_texts(self, line: Line) -> Iterator[str]:
         texts = self._field.texts(line) if self._field else line.texts()
         for text in map(without_surrogates, texts):
-            if found := self._compiled.search(folded := fold(text)):
+            folded = fold(text)
+            if found := self._compiled.search(folded):
                 yield unfolded(text, folded, found.group())
 
     def required(self) -> Required:

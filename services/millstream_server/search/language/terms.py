@@ -114,7 +114,8 @@ class _FieldTerm:
     def required(self) -> Required:
         if not self._field.is_in_record:
             return ()
-        if not (names := self._field.stored_names):
+        names = self._field.stored_names
+        if not names:
             return self._in_value()
         return [*self._in_value(), [*names, *map(FormatLiteral, self._field.marks)]]
 

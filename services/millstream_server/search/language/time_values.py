@@ -35,7 +35,10 @@ def instant_in(text: str) -> range | None:
     """Return the nanoseconds for which an RFC 3339 time stands, or None for any other text. Three
     or more decimals also stand for finer times, because displays omit the further digits."""
     found = _INSTANT.fullmatch(text)
-    if found is None or (start_ns := time_in(text)) is None:
+    if found is None:
+        return None
+    start_ns = time_in(text)
+    if start_ns is None:
         return None
     decimals = len(found[1] or "")
     return range(start_ns, start_ns + (10 ** (9 - decimals) if decimals >= 3 else 1))

@@ -40,7 +40,8 @@ def is_abbreviated(text: str) -> bool:
 
 def abbreviated(text: str) -> str:
     """Return the start, the digest and the end of a value, as one printable line."""
-    start, end = text[:_EDGE_LENGTH], text[_EDGE_LENGTH:][-_EDGE_LENGTH:]
+    start = text[:_EDGE_LENGTH]
+    end = text[_EDGE_LENGTH:][-_EDGE_LENGTH:]
     return f"{_printable(start)}…[{digest(text)}]…{_printable(end)}"
 
 

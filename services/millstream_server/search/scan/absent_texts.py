@@ -40,7 +40,8 @@ class AbsentLiterals:
         self._by_part: dict[bytes, set[bytes]] = {}
         remaining = set(literals)
         for part in sorted(by_part, key=len, reverse=True):
-            if len(sharing := by_part[part] & remaining) > 1:
+            sharing = by_part[part] & remaining
+            if len(sharing) > 1:
                 self._by_part[part] = sharing
                 remaining -= sharing
 
@@ -55,10 +56,12 @@ class AbsentLiterals:
         for literal, zeroed_literal, byte in self._by_byte:
             end = 0
             for _ in range(len(data) // _BYTES_PER_WINDOW):
-                if (at := stringzilla.find(data, byte, end)) < 0:
+                at = stringzilla.find(data, byte, end)
+                if at < 0:
                     absent.add(literal)
                     break
-                start, end = max(0, at - len(literal)), at + _WINDOW_BYTES
+                start = max(0, at - len(literal))
+                end = at + _WINDOW_BYTES
                 if stringzilla.contains(zeroed, zeroed_literal, start, end + len(literal)):
                     break
         return absent

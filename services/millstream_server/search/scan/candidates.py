@@ -25,7 +25,9 @@ _FEW = 3
 # A scan may stop at any record, so Kafka's records are decoded in groups of this many.
 _DECODED_TOGETHER = 64
 _ABSENT = range(0)
-_ZEROS, _NULLS, _NO_HEADERS = repeat(0), repeat(None), repeat(())
+_ZEROS = repeat(0)
+_NULLS = repeat(None)
+_NO_HEADERS = repeat(())
 
 
 def batch_records(payload: memoryview, header: BatchHeader) -> "BatchRecords":
@@ -69,7 +71,8 @@ class BatchRecords:
 
 def _indexes(header: BatchHeader, offset_deltas: Sequence[int] | None, offsets: range) -> range:
     """Return the indexes of the records at some offsets."""
-    deltas, base = offset_deltas or range(header.record_count), header.base_offset
+    deltas = offset_deltas or range(header.record_count)
+    base = header.base_offset
     if offsets.start <= base and header.next_offset <= offsets.stop:
         return range(len(deltas))
     return range(
@@ -85,19 +88,23 @@ class _KafkaRecords(BatchRecords):
     def candidates(
         self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
     ) -> Iterator[Fields]:
-        ends, direction = self._ends, -1 if backwards else 1
+        ends = self._ends
+        direction = -1 if backwards else 1
         indexes = _indexes(self._header, None, offsets)
         firsts: Sequence[int]
         if positions is None:
-            firsts, length = indexes[::_DECODED_TOGETHER], _DECODED_TOGETHER
+            firsts = indexes[::_DECODED_TOGETHER]
+            length = _DECODED_TOGETHER
         else:
             covering = {bisect_right(ends, position) for position in positions}
-            firsts, length = sorted(index for index in covering if index in indexes), 1
+            firsts = sorted(index for index in covering if index in indexes)
+            length = 1
         for first in firsts[::direction]:
             group = range(first, min(first + length, indexes.stop))
             data = self._payload[ends[first - 1] if first else 0 : ends[group[-1]]]
             keys, values, _, headers, _ = kafka_records.decode(bytes(data), len(group), "replace")
-            times, headers = self._times[first : group.stop], headers or [()] * len(group)
+            times = self._times[first : group.stop]
+            headers = headers or [()] * len(group)
             records = list(zip(times, group, keys or (), values or (), headers, strict=True))
             yield from records[::direction]
 
@@ -110,7 +117,8 @@ class _ColumnarRecords(BatchRecords):
     def candidates(
         self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
     ) -> Iterator[Fields]:
-        header, direction = self._header, -1 if backwards else 1
+        header = self._header
+        direction = -1 if backwards else 1
         is_whole = offsets.start <= header.base_offset and header.next_offset <= offsets.stop
         if positions is not None or not is_whole:
             try:
@@ -147,7 +155,8 @@ class _MessageLayout:
 
     def numbers(self, number: int, count: int | None, *, signed: bool = False) -> Sequence[int]:
         """Return a column of numbers, which is absent or has ``count`` entries."""
-        if not (place := self._found.get(number)):
+        place = self._found.get(number)
+        if not place:
             return ()
         if len(place) % 4 or (count is not None and len(place) != 4 * count):
             raise _UnusualLayoutError
@@ -173,7 +182,8 @@ class _LocatedStrings:
         return set(self._null_indexes)
 
     def covering(self, positions: Sequence[int]) -> set[int]:
-        if not (place := self._place):
+        place = self._place
+        if not place:
             return set()
         return {
             bisect_right(self._ends, position - place.start)
@@ -182,7 +192,8 @@ class _LocatedStrings:
         }
 
     def at(self, index: int) -> bytes | None:
-        ends, start = self._ends, self._place.start
+        ends = self._ends
+        start = self._place.start
         if not ends:
             return None
         item = self._payload[start + (ends[index - 1] if index else 0) : start + ends[index]]

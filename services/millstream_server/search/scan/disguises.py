@@ -114,13 +114,15 @@ class _EscapeKind(NamedTuple):
 
     def at(self, data: Data, places: Iterable[int]) -> list[int]:
         """Return those places at which an escape of this kind may hide a literal."""
-        match, may_hide = self.pattern.match, self.may_hide
+        match = self.pattern.match
+        may_hide = self.may_hide
         return [at for at in places if (found := match(data, at)) and may_hide(*found.groups(b""))]
 
     def anywhere(self, data: Data) -> list[int]:
         """Like ``at``, for all places in the data."""
-        if (places := occurrences(data, self.start, _PLACES_MAX, self.skipped)) is not None:
-            return places and self.at(data, places)
+        places = occurrences(data, self.start, _PLACES_MAX, self.skipped)
+        if places is not None:
+            return self.at(data, places) if places else []
         hiding = {groups for groups in set(self.pattern.findall(data)) if self.may_hide(*groups)}
         matches = self.pattern.finditer(data) if hiding else ()
         return [found.start() for found in matches if found.groups(b"") in hiding]
@@ -181,7 +183,8 @@ class EscapeFinder:
             if not self._is_any and stringzilla.count(data, start) > _PLACES_MAX:
                 pieces = pattern.split(data)
                 plain = b"".join(pieces)
-                joined, apart = zero_digits(plain), zero_digits(b"\0".join(pieces))
+                joined = zero_digits(plain)
+                apart = zero_digits(b"\0".join(pieces))
                 count = partial(stringzilla.count, allowoverlap=True)
                 return all(
                     count(joined, literal) == count(apart, literal) for literal in self._literals

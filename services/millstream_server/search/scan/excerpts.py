@@ -26,7 +26,8 @@ _SEPARATOR = b"\x80"
 
 def excerpts_of(data: Data, special_bytes: bytes) -> "Excerpts | None":
     """Return the parts of the data around its special bytes, or None if there are many."""
-    places, end = [], 0
+    places = []
+    end = 0
     # A batch begins with binary columns, so the start of the data may have more than its share.
     needed_bytes = -(len(data) // 4)
     while (at := stringzilla.find_first_of(data, special_bytes, end)) >= 0:
@@ -67,11 +68,14 @@ class Excerpts:
         """
         positions: list[int] = []
         for literal in literals:
-            if (found := occurrences(self.lowered, literal, count_max - len(positions))) is None:
+            found = occurrences(self.lowered, literal, count_max - len(positions))
+            if found is None:
                 return None
             if found:
                 positions += self._in_data(found)
-        data, start, find = self._data, 0, stringzilla.find
+        data = self._data
+        start = 0
+        find = stringzilla.find
         for end in (*self._places, len(data)):
             if start < end:
                 text = stringzilla.utf8_uncased_fold(data[start:end])

@@ -40,7 +40,8 @@ class LevelNumberLiterals:
     def literals_in(self, data: Data, zeroed: bytes, excerpts: Excerpts | None) -> list[bytes]:
         """Return case-sensitive literals for the places where the key may have such a number.
         ``zeroed`` is ``zero_digits(data)``, and the excerpts have all of its escapes."""
-        literals, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
+        literals = []
+        unexplained = stringzilla.count(data, self._key, allowoverlap=True)
         if unexplained and excerpts and self._has_only_names(data, zeroed, excerpts, unexplained):
             return []
         for spelling, is_wanted in self._known.items():
@@ -72,7 +73,8 @@ class LevelNumberLiterals:
 
     def _learn(self, data: Data) -> list[bytes]:
         """Find all spellings with the regular expression, and return the wanted ones."""
-        literals, known = [], {}
+        literals = []
+        known = {}
         for (spelling, number, unknown), _ in Counter(self._pattern.findall(data)).most_common():
             is_wanted = not spelling or number in self._numbers
             if spelling:

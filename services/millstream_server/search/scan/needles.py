@@ -85,9 +85,11 @@ class Prefilter:
         self._calls += 1
         rarest = None
         for index, literal_set in enumerate(tried):
-            if (positions := literal_set.positions_in(data, caseless, count_max)) is not None:
+            positions = literal_set.positions_in(data, caseless, count_max)
+            if positions is not None:
                 self._sets.insert(0, self._sets.pop(index))
-                rarest, count_max = sorted(positions), len(positions) - 1
+                rarest = sorted(positions)
+                count_max = len(positions) - 1
                 if not positions:
                     break
         return rarest
@@ -243,7 +245,8 @@ def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int
     """Return the positions of each literal in its form of the data, or None if there are many."""
     positions: list[int] = []
     for data, literal in searches:
-        if (found := occurrences(data, literal, count_max - len(positions))) is None:
+        found = occurrences(data, literal, count_max - len(positions))
+        if found is None:
             return None
         positions += found
     return positions

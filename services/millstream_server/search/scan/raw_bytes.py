@@ -45,7 +45,8 @@ def occurrences(
 ) -> list[int] | None:
     """Return the positions of a literal, or None if there are more than ``count_max``. Where
     ``skipped`` matches at a position, the search continues after the match."""
-    positions, position = [], -1
+    positions = []
+    position = -1
     while (position := stringzilla.find(data, literal, position + 1)) >= 0:
         if skipped and (found := skipped.match(data, position)):
             position = found.end() - 1

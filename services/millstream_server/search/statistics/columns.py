@@ -1,4 +1,8 @@
-"""Computes partial statistics from columns, with the same results as ``FieldValues.add``."""
+"""Computes partial statistics from columns, with the same results as ``FieldValues.add``.
+
+numpy handles the usual values of a whole column at once. The others, such as ``12ms`` or a huge
+integer, are left to ``FieldValues.add``, once for each distinct value in a group.
+"""
 
 import math
 from collections import Counter
@@ -53,13 +57,16 @@ def _fill(
     is_left = np.zeros(len(cells.distinct), bool)
     if source.is_distinct:
         is_left[[code for code, text in texts.items() if text == OBJECT]] = True
-        hashes, has_hash = np.zeros(len(is_left), np.uint64), np.zeros(len(is_left), bool)
-        hashes[list(texts)], has_hash[list(texts)] = list(map(hash_of, texts.values())), True
+        hashes = np.zeros(len(is_left), np.uint64)
+        has_hash = np.zeros(len(is_left), bool)
+        hashes[list(texts)] = list(map(hash_of, texts.values()))
+        has_hash[list(texts)] = True
         used = (has_hash & ~is_left).take(codes)
         _add_hashes(results, groups[used], hashes.take(codes[used]))
     else:
         is_left[list(texts)] = True
-        if (stored := table.numbers.get(source.field.name)) is not None:
+        stored = table.numbers.get(source.field.name)
+        if stored is not None:
             numbers = stored.take(rows)
         else:
             parsed = np.full(len(is_left), np.nan)
@@ -72,7 +79,8 @@ def _fill(
             _add_totals(results, groups[used], numbers[used])
     if is_left.any():
         left = is_left.take(codes)
-        groups, codes = groups[left], codes[left]
+        groups = groups[left]
+        codes = codes[left]
         pairs, examples = group_rows(len(codes), [groups, codes])
         for row, frequency in zip(examples.tolist(), np.bincount(pairs).tolist(), strict=True):
             results[groups[row]].add(texts[codes[row]], frequency)
@@ -109,7 +117,8 @@ def _set_numbers(results: list[FieldValues], groups: Integers, numbers: Floats) 
             own = numbers[start:end]
             own.sort()
             result.used = end - start
-            result.low, result.high = Decimal(repr(own.item(0))), Decimal(repr(own.item(-1)))
+            result.low = Decimal(repr(own.item(0)))
+            result.high = Decimal(repr(own.item(-1)))
             if result.distribution is not None:
                 _set_distribution(result.distribution, own)
 
@@ -151,10 +160,12 @@ def _terms(groups: Integers, numbers: Floats) -> Iterator[tuple[int, Decimal]]:
     for decimals in _DECIMALS:
         scaled = np.rint(numbers * 10**decimals)
         fits = (scaled / 10**decimals == numbers) & (np.abs(scaled) < _DIGITS_LIMIT)
-        integers, owners = scaled[fits].astype(np.int64), groups[fits]
+        integers = scaled[fits].astype(np.int64)
+        owners = groups[fits]
         highs = np.bincount(owners, integers >> _HALF_BITS).tolist()
         lows = np.bincount(owners, integers & ((1 << _HALF_BITS) - 1)).tolist()
         for group, (high, low) in enumerate(zip(highs, lows, strict=True)):
             yield group, EXACT.scaleb((int(high) << _HALF_BITS) + int(low), -decimals)
-        groups, numbers = groups[~fits], numbers[~fits]
+        groups = groups[~fits]
+        numbers = numbers[~fits]
     yield from zip(groups.tolist(), map(Decimal, map(repr, numbers.tolist())), strict=True)

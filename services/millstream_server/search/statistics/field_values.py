@@ -65,9 +65,11 @@ class FieldValues(Struct, array_like=True, gc=False):
     def size_bytes(self) -> int:
         """An estimate of the memory in use."""
         size_bytes = _BASE_BYTES
-        if (distribution := self.distribution) is not None:
+        distribution = self.distribution
+        if distribution is not None:
             size_bytes += _ENTRY_BYTES * len(distribution.bins or distribution.numbers)
-        if (distinct := self.distinct) is not None:
+        distinct = self.distinct
+        if distinct is not None:
             size_bytes += _ENTRY_BYTES * len(distinct.hashes) + len(distinct.registers)
         return size_bytes
 
@@ -82,7 +84,8 @@ class FieldValues(Struct, array_like=True, gc=False):
         else:
             exact = Decimal(repr(number))
             self.used += frequency
-            self.low, self.high = min(self.low, exact), max(self.high, exact)
+            self.low = min(self.low, exact)
+            self.high = max(self.high, exact)
             if self.total is not None:
                 self.total = EXACT.fma(exact, frequency, self.total)
             if self.distribution is not None:
@@ -91,7 +94,8 @@ class FieldValues(Struct, array_like=True, gc=False):
     def merge(self, other: "FieldValues") -> None:
         """Add the values of other lines."""
         self.used += other.used
-        self.low, self.high = min(self.low, other.low), max(self.high, other.high)
+        self.low = min(self.low, other.low)
+        self.high = max(self.high, other.high)
         self.skipped += other.skipped
         self.example = max(self.example, other.example)
         if self.total is not None and other.total is not None:
@@ -110,9 +114,9 @@ class FieldValues(Struct, array_like=True, gc=False):
             return None, 0
         if function in ("sum", "avg"):
             assert self.total is not None
-            return self.total if function == "sum" else float(
-                EXACT.divide(self.total, self.used)
-            ), 0
+            if function == "sum":
+                return self.total, 0
+            return float(EXACT.divide(self.total, self.used)), 0
         if function in ("min", "max"):
             return self.low if function == "min" else self.high, 0
         rank = math.ceil(statistic.share * self.used)
@@ -127,7 +131,8 @@ class FieldValues(Struct, array_like=True, gc=False):
         value, error = self.value(statistic)
         result = SearchStatistic(relative_error=error, skipped_values=self.skipped)
         if value is not None:
-            result.value = rounded = float(value) or 0.0  # Zero has no sign.
+            rounded = float(value) or 0.0  # Zero has no sign.
+            result.value = rounded
             is_large = isinstance(value, Decimal) and abs(rounded) >= LARGE
             if is_large and (value == int(value) or math.isinf(rounded)):
                 result.large_integer = str(int(value))

@@ -26,17 +26,21 @@ def parse_statistic(text: str) -> Statistic:
         raise ValueError(f"a statistic has at most {_LENGTH_MAX} characters")
     if text.partition("(")[0].strip().lower() == "count":
         raise ValueError(f"leave out {text!r}, because every group has its count")
-    if not (call := _CALL.fullmatch(text.strip())):
+    call = _CALL.fullmatch(text.strip())
+    if not call:
         raise ValueError(f"{text!r} must be a function of one field, such as p95(duration_ms)")
-    function = call[1].lower()
-    field = re.sub(r'\\(["\\])', r"\1", call[2]) if call[2] else call[3].strip()
+    name, quoted, bare = call.groups()
+    function = name.lower()
+    field = re.sub(r'\\(["\\])', r"\1", quoted) if quoted else bare.strip()
     if function in _FUNCTIONS:
         return Statistic(function, field)
-    if not (percentile := _PERCENTILE.fullmatch("p50" if function == "median" else function)):
+    percentile = _PERCENTILE.fullmatch("p50" if function == "median" else function)
+    if not percentile:
         raise ValueError(
             f"{text!r} has an unknown function; use {', '.join(_FUNCTIONS)}, median, "
             "or a percentile such as p95"
         )
-    if (share := Fraction(percentile[1]) / 100) > 1:
+    share = Fraction(percentile[1]) / 100
+    if share > 1:
         raise ValueError(f"{text!r} must have a percentile from p0 to p100, such as p99.9")
     return Statistic("percentile", field, share)

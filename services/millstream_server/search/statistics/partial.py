@@ -1,6 +1,9 @@
 """The partial statistics of a group, which workers compute and brokers merge.
 
 Brokers exchange partials as MessagePack arrays, so their structs may only gain members at the end.
+
+For example, the plan for ``avg(ms)``, ``p95(ms)`` and ``distinct(user)`` has two *inputs*: the
+numbers of ``ms``, and the distinct values of ``user``. A partial has the values of each input.
 """
 
 from collections.abc import Iterable, Sequence
@@ -73,7 +76,8 @@ class Plan:
         #: The index in ``inputs`` for each statistic.
         self.input_indexes: list[int] = []
         for function, field, _ in self.statistics:
-            functions.setdefault(key := (field, function == "distinct"), set()).add(function)
+            key = (field, function == "distinct")
+            functions.setdefault(key, set()).add(function)
             self.input_indexes.append(list(functions).index(key))
         self.inputs = [Input(field, needed) for (field, _), needed in functions.items()]
         self.fields = list(dict.fromkeys(field for field, _ in functions))

@@ -1,4 +1,9 @@
-"""Decodes many JSON objects, with the same results as ``parse_object``."""
+"""Decodes many JSON objects, with the same results as ``parse_object``.
+
+msgspec decodes the lines in bulk, but it keeps only the last value of a repeated key, and does not
+remove colour codes. Such lines are left to the parser. For example, ``{"a":1,"a":2}`` has two
+colons, whereas its decoded object has one when it is encoded again.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -29,7 +34,8 @@ def decode_objects(
     """Return the objects whose members with these keys, or else with any key, are certainly right.
     Also returns the indexes of their lines."""
     objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
-    objects, indexes = objects.without(failed), np.delete(np.arange(len(values)), list(failed))
+    objects = objects.without(failed)
+    indexes = np.delete(np.arange(len(values)), list(failed))
     if failed:
         values = list(map(values.__getitem__, indexes.tolist()))
     wrong = set(_inexact(values, objects, keys))
@@ -63,7 +69,8 @@ def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
     except ValueError:  # msgspec rejects names that need escapes.
         return None
     structs: list[Any] = []
-    failed, remaining = set[int](), map(decode, values)
+    failed = set[int]()
+    remaining = map(decode, values)
     while len(structs) < len(values):
         try:
             structs += remaining
@@ -89,7 +96,8 @@ def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict
 def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -> Iterator[int]:
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
-    data, objects = b"".join(values), decoded.objects
+    data = b"".join(values)
+    objects = decoded.objects
     has_escapes = _has_escaped_colon_or_colour(data)
     if keys is not None and not has_escapes and _occur_once(keys & decoded.keys, decoded, data):
         return
@@ -128,4 +136,5 @@ def _colons(data: bytes) -> int:
 
 def _contains(data: bytes, part: bytes) -> bool:
     """Like ``part in data``, but faster, especially if the first byte is absent."""
-    return (start := data.find(part[:1])) >= 0 and stringzilla.find(data, part, start) >= 0
+    start = data.find(part[:1])
+    return start >= 0 and stringzilla.find(data, part, start) >= 0

@@ -17,7 +17,8 @@ from millstream_server.logs.line.layers import MESSAGE
 Place = tuple[tuple[str, ...], Sequence[Hashable]]
 
 MISSING = msgspec.UNSET
-_OBJECT, _EMPTY_ARRAY = object(), object()
+_OBJECT = object()
+_EMPTY_ARRAY = object()
 _UNCHANGED = {str, int, Number, type(None), type(MISSING)}
 _NO_FIELDS: Fields = {}
 

@@ -1,4 +1,9 @@
-"""Finds the lines that are JSON objects with all their fields as members."""
+"""Finds the lines that are JSON objects with all their fields as members.
+
+Such lines can be decoded in bulk. ``{"status":200,"message":"paid"}`` is one of them. In contrast,
+``{"message":"paid status=200"}`` has the field ``status`` within its message, and Docker's
+``{"log":...,"stream":...}`` wraps another line, so these two need the parser.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import compress, count
@@ -77,7 +82,8 @@ def _with_fields_in_message(fields: Sequence[Field], objects: Objects) -> Iterat
         if objects.types(key) != {str}:
             texts = [text for text in messages if type(text) is str]
         # The joined texts usually show that none of them needs a closer look.
-        joined, doubtful = "\0".join(texts), set[str]()
+        joined = "\0".join(texts)
+        doubtful = set[str]()
         if named := [field for field in fields if field.may_be_named_in(joined)]:
             with_syntax = {text for text in texts if "=" in text or "{" in text}
             for field in named:

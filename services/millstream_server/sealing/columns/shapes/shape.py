@@ -1,5 +1,8 @@
 """Groups lines by their *shape*, which is the chain of their formats, and lists the inputs on which
-the parser's result for a field can depend."""
+the parser's result for a field can depend.
+
+For example, nginx's lines within Docker's JSON have one shape, and plain JSON lines have another.
+"""
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
@@ -46,14 +49,16 @@ def shapes_of(lines: Mapping[int, Line]) -> Iterator[Shape]:
     for row, line in lines.items():
         text = line.free_text
         layers = [(layer.format.name, layer.rank) for layer in line.layers]
-        groups["=" in text or "{" in text, line.json is None, line.is_too_deep, *layers].append(row)
+        may_name_fields = "=" in text or "{" in text
+        groups[may_name_fields, line.json is None, line.is_too_deep, *layers].append(row)
     for formats, rows in groups.items():
+        may_name_fields = bool(formats[0])
         group = [lines[row] for row in rows]
         parts = [
             Objects([layer.fields for layer in layers])
             for layers in zip(*(line.layers for line in group), strict=True)
         ]
-        if may_name_fields := formats[0]:
+        if may_name_fields:
             parts += map(Objects, zip(*map(Line.pairs, group), strict=True))
         texts = [line.free_text for line in group] if may_name_fields else []
         yield Shape(formats, np.array(rows), parts, texts)

@@ -1,4 +1,9 @@
-"""Counts the lines and bytes of each stream."""
+"""Counts the lines and bytes of each stream.
+
+The counts are kept as a matrix of integers, whose columns are called *entries*. An entry has the
+codes of an origin and of each derived label, followed by two amounts: lines and bytes. For example,
+the entries ``(0, ..., 1, 80)`` and ``(0, ..., 1, 120)`` merge into ``(0, ..., 2, 200)``.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -14,6 +19,10 @@ from millstream_server.sealing.columns.table import Cells, FieldTable, Integers,
 
 #: The fields of the labels that a line can have without a push.
 DERIVED_FIELDS = [label_field(name) for name in DERIVED_FROM]
+# An entry ends with a number of lines and their size.
+_AMOUNTS = 2
+#: The numbers in an entry.
+ENTRY_LENGTH = 1 + len(DERIVED_FIELDS) + _AMOUNTS
 
 
 class StreamCount(NamedTuple):
@@ -29,7 +38,8 @@ class StreamCount(NamedTuple):
 def streams_in(lines: Lines) -> tuple[list[StreamCount], Mask]:
     """Return ``count_streams`` for lines that have no columns yet."""
     row_count = len(lines.values)
-    table, origins = extract(STANDARD_FIELDS, lines), Origins.of(row_count, lines.headers)
+    table = extract(STANDARD_FIELDS, lines)
+    origins = Origins.of(row_count, lines.headers)
     sizes = np.array([len(value or b"") for value in lines.values])
     return count_streams(table, origins, sizes, np.ones(row_count, bool))
 
@@ -51,17 +61,17 @@ def derived_columns(table: FieldTable, origins: Origins) -> list[Cells]:
 
 
 def row_entries(origins: Origins, columns: Sequence[Cells], sizes: Integers) -> Integers:
-    """Return a matrix with an *entry* for each line. An entry is a column with the codes of an
-    origin and of the derived labels, a number of lines, and their size."""
+    """Return a matrix with an entry for each line."""
     codes = [cells.codes for cells in columns]
     return np.array([origins.codes, *codes, np.ones_like(sizes), sizes], np.int64)
 
 
 def merged(entries: Integers) -> Integers:
     """Add up the entries that have the same codes."""
-    groups, examples = group_rows(entries.shape[1], list(entries[:-2]))
-    totals = [np.bincount(groups, amounts) for amounts in entries[-2:]]
-    return np.array([*entries[:-2, examples], *totals], np.int64)
+    codes = entries[:-_AMOUNTS]
+    groups, examples = group_rows(entries.shape[1], list(codes))
+    totals = [np.bincount(groups, amounts) for amounts in entries[-_AMOUNTS:]]
+    return np.array([*codes[:, examples], *totals], np.int64)
 
 
 def listed(
@@ -72,7 +82,8 @@ def listed(
     for origin, *codes, lines, size_bytes in entries.T.tolist():
         labels = dict(origins[origin].labels or ())
         for name, cells, code in zip(DERIVED_FROM, values, codes, strict=True):
-            if isinstance(cell := cells[code], str):
+            cell = cells[code]
+            if isinstance(cell, str):
                 labels[name] = cell
         counts.append(StreamCount(labels, lines, size_bytes))
     return counts

@@ -1,7 +1,7 @@
 """The stream summary of a row group: the origin of each row, and the size of each stream.
 
 Labels are often longer than their lines, so reading the headers would cost more than a scan. A
-summary is compressed MessagePack: a ``_Summary``, or nil if the row group has too many origins.
+summary is compressed MessagePack: a ``_StreamSummary``, or nil if there are too many origins.
 """
 
 import zlib
@@ -24,6 +24,7 @@ from millstream_server.sealing.columns.origins import (
 )
 from millstream_server.sealing.columns.streams.counts import (
     DERIVED_FIELDS,
+    ENTRY_LENGTH,
     StreamCount,
     derived_columns,
     listed,
@@ -36,13 +37,14 @@ _ORIGINS_MAX = 4096
 _ENTRIES_MAX = 4096
 # Sealing parses at most this many lines of a row group for each label.
 _IRREGULAR_ROWS_MAX = 1024
-_CODE, _NUMBER = "<u2", "<u4"
+_CODE = "<u2"
+_NUMBER = "<u4"
 # A decoded origin takes about this many times the memory of its bytes.
 _ORIGIN_GROWTH = 8
 _GROUP_BYTES = 1024
 
 
-class _Summary(msgspec.Struct, array_like=True):
+class _StreamSummary(msgspec.Struct, array_like=True):
     #: Each ``Origin`` is encoded separately, so that a reader decodes it once for the whole file.
     origins: list[bytes]
     #: The origin of each row, compressed.
@@ -53,7 +55,7 @@ class _Summary(msgspec.Struct, array_like=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_summary = msgspec.msgpack.Decoder(_Summary | None).decode
+_decode_summary = msgspec.msgpack.Decoder(_StreamSummary | None).decode
 _decode_origin = msgspec.msgpack.Decoder(Origin).decode
 
 
@@ -62,7 +64,7 @@ def summarize_streams(table: FieldTable, lines: Lines, sizes: Integers) -> bytes
     origins = Origins.of(table.row_count, lines.headers)
     if len(origins.distinct) > _ORIGINS_MAX:
         return zlib.compress(_encode(None))
-    summary = _Summary(list(map(_encode, origins.distinct)), _packed(origins.codes, _CODE))
+    summary = _StreamSummary(list(map(_encode, origins.distinct)), _packed(origins.codes, _CODE))
     columns = [
         _resolved(name, cells, lines)
         for name, cells in zip(DERIVED_FROM, derived_columns(table, origins), strict=True)
@@ -87,8 +89,8 @@ def _resolved(name: str, cells: Cells, lines: Lines) -> Cells:
     return Cells.of(found)
 
 
-class _Group(NamedTuple):
-    """A ``_Summary`` whose origins and values are numbered within the whole file."""
+class _GroupSummary(NamedTuple):
+    """A ``_StreamSummary`` whose origins and values are numbered within the whole file."""
 
     origins: Integers
     codes: bytes
@@ -103,17 +105,19 @@ class StreamSummaries:
         origins: dict[bytes, int] = defaultdict(count().__next__)
         values: dict[Cell, int] = defaultdict(count().__next__)
         self._group_count = len(sections)
-        self._groups: dict[int, _Group] = {}
+        self._groups: dict[int, _GroupSummary] = {}
         #: An estimate of the memory that this object takes.
         self.size_bytes = _GROUP_BYTES * len(sections)
         for number, section in enumerate(sections):
-            if (summary := _decode_summary(zlib.decompress(section))) is not None:
-                self._groups[number] = group = _Group(
+            summary = _decode_summary(zlib.decompress(section))
+            if summary is not None:
+                group = _GroupSummary(
                     np.fromiter(map(origins.__getitem__, summary.origins), np.int32),
                     summary.codes,
                     [np.fromiter(map(values.__getitem__, own), np.int32) for own in summary.values],
                     summary.entries,
                 )
+                self._groups[number] = group
                 self.size_bytes += len(group.codes) + len(group.entries)
                 self.size_bytes += sum(array.nbytes for array in (group.origins, *group.values))
         self._origins = list(map(_decode_origin, origins))
@@ -123,17 +127,21 @@ class StreamSummaries:
 
     def of(self, groups: Sequence[int]) -> tuple[list[StreamCount], list[int]]:
         """Return the streams of some row groups, and the row groups whose streams are unknown."""
-        parts, unknown = [], []
+        parts = []
+        unknown = []
         for number in groups:
-            if (group := self._groups.get(number)) is None or not group.entries:
+            group = self._groups.get(number)
+            if group is None or not group.entries:
                 unknown.append(number)
                 continue
-            entries = _unpacked(group.entries, _NUMBER).reshape(len(DERIVED_FIELDS) + 3, -1)
+            entries = _unpacked(group.entries, _NUMBER).reshape(ENTRY_LENGTH, -1)
             for codes, numbers in zip(entries, (group.origins, *group.values), strict=False):
                 codes[:] = numbers.take(codes)
             parts.append(entries)
+        if not parts:
+            return [], unknown
         values = [self._values] * len(DERIVED_FIELDS)
-        return listed(merged(np.hstack(parts)), self._origins, values) if parts else [], unknown
+        return listed(merged(np.hstack(parts)), self._origins, values), unknown
 
     def origins(self, groups: Sequence[int]) -> Origins | None:
         """Return the origin of each row of some row groups, if all are known."""
@@ -158,7 +166,8 @@ class StreamSummaries:
         """Return the row groups in which all of a label's cells are accepted, and those in which
         any may be."""
         verdict = FieldTable(self._group_count, {}).undecided()
-        if (name := label_name(field)) in DERIVED_FROM:
+        name = label_name(field)
+        if name in DERIVED_FROM:
             label = label_field(name)
             if field != label and any(one.cell(field) != one.cell(label) for one in self._origins):
                 return verdict  # The values do not include pushed metadata.

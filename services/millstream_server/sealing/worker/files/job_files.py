@@ -62,7 +62,9 @@ class Target:
         self.file = file
         self.path = path
         self._waiting = bytearray()
-        self._written = self._synced = self._checksum = 0
+        self._written = 0
+        self._synced = 0
+        self._checksum = 0
 
     def write(self, data: bytes) -> None:
         """Append bytes."""
@@ -72,7 +74,8 @@ class Target:
 
     def flush(self) -> None:
         """Make the appended bytes readable."""
-        data, self._waiting = bytes(self._waiting), bytearray()
+        data = bytes(self._waiting)
+        self._waiting = bytearray()
         self._checksum = google_crc32c.extend(self._checksum, data)
         with blaming(self.path):
             for start in range(0, len(data), _SYNC_BYTES):

@@ -37,7 +37,8 @@ def clues_for(stage: tree.Stage) -> Required:
 
 
 def _in_label(matcher: tree.Matcher) -> Required:
-    name, value = matcher.name, matcher.value
+    name = matcher.name
+    value = matcher.value
     if name == DETECTED_LEVEL and value in _PLAIN_LEVELS and (rank := rank_of(value)) is not None:
         return _any_of([_literal(value), ComparesLevel(LEVEL, operator.eq, rank).required()])
     if name in (TOPIC, DETECTED_LEVEL, ERROR, ERROR_DETAILS):

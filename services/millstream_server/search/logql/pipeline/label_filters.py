@@ -33,7 +33,8 @@ def acceptor_for(matcher: Matcher) -> Callable[[str], bool]:
 def filter_for(condition: LabelFilter) -> Filter:
     """Return the stage for a label filter."""
     if isinstance(condition, Matcher):
-        accepts, name = acceptor_for(condition), condition.name
+        accepts = acceptor_for(condition)
+        name = condition.name
         return lambda line: accepts(line.get(name))
     if isinstance(condition, Comparison):
         return partial(_compares, condition)
@@ -44,9 +45,11 @@ def filter_for(condition: LabelFilter) -> Filter:
 
 def _compares(comparison: Comparison, line: Processed) -> bool:
     """A line whose value cannot be converted passes with an error."""
-    if not (text := line.get(comparison.name)):
+    text = line.get(comparison.name)
+    if not text:
         return False
-    if (number := convert(text, comparison.unit)) is None:
+    number = convert(text, comparison.unit)
+    if number is None:
         line.fail("LabelFilterErr", f"cannot convert {comparison.name} to {comparison.unit}")
         return True
     return _COMPARISONS[comparison.operator](number, comparison.value)

@@ -1,4 +1,8 @@
-"""The stages that extract labels from the text of a line."""
+"""The stages that extract labels from the text of a line.
+
+For example, ``| json`` gives the line ``{"user":{"id":7}}`` the label ``user_id="7"``. A line that
+cannot be parsed is not dropped, but gets the label ``__error__``.
+"""
 
 import json
 import re
@@ -54,7 +58,8 @@ def unpack(line: Processed) -> None:
     """Run ``| unpack``, which restores a line and the labels that its sender packed around it."""
     texts = {key: value for key, value in _members(line).items() if type(value) is str}
     if _PACKED_LINE in texts:
-        line.text, line.members = without_surrogates(texts.pop(_PACKED_LINE)), None
+        line.text = without_surrogates(texts.pop(_PACKED_LINE))
+        line.members = None
         _flatten(texts, line)
 
 
@@ -78,7 +83,8 @@ def _members(line: Processed) -> dict[str, Any]:
     if line.members:
         return line.members
     with suppress(RecursionError):
-        if (members := parse_object(line.text)) is not None:
+        members = parse_object(line.text)
+        if members is not None:
             return members
     line.fail(_JSON_ERROR, "the line is not a JSON object")
     return {}
@@ -97,8 +103,10 @@ def _flatten(members: dict[str, Any], line: Processed) -> None:
     while pending:
         prefix, items = pending[-1]
         for key, found in items:
-            name, value = prefix + key, found[0] if type(found) is Repeated else found
-            if (names_length := names_length + len(name)) > _NAMES_LENGTH_MAX:
+            name = prefix + key
+            value = found[0] if type(found) is Repeated else found
+            names_length += len(name)
+            if names_length > _NAMES_LENGTH_MAX:
                 line.fail(_JSON_ERROR, "the line has too many fields; name the ones to extract")
                 return
             if type(value) is dict:
@@ -121,7 +129,8 @@ def _value_at(value: msgspec.Raw, path: tuple[str | int, ...]) -> str | None:
             )
     except (LookupError, msgspec.ValidationError):
         return None
-    if (text := bytes(value).decode()) == "null":
+    text = bytes(value).decode()
+    if text == "null":
         return None
     return _unquoted(text) if text[0] == '"' else text
 

@@ -1,4 +1,4 @@
-"""A line on its way through a pipeline."""
+"""The text and the labels of a line, as the stages of a pipeline change them."""
 
 from collections.abc import Callable
 from typing import Any
@@ -47,7 +47,8 @@ class Processed:
         """Record the error of a stage, unless an earlier stage has failed."""
         if not self.get(ERROR):
             self.remove(ERROR_DETAILS)
-            self.parsed[ERROR], self.parsed[ERROR_DETAILS] = kind, details
+            self.parsed[ERROR] = kind
+            self.parsed[ERROR_DETAILS] = details
 
 
 #: The only labels that must be correct, or None for all labels.

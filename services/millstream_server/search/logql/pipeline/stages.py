@@ -47,7 +47,8 @@ def function_for(stage: tree.Stage, needed: Needed) -> Filter | Change:
 
 def text_filter_for(stage: tree.LineFilter) -> Callable[[str], bool]:
     """Return the test of a line's text."""
-    values, is_positive = stage.values, stage.operator in ("|=", "|~")
+    values = stage.values
+    is_positive = stage.operator in ("|=", "|~")
     if stage.operator in ("|=", "!="):
         return lambda text: any(value in text for value in values) == is_positive
     patterns = list(map(Pattern, values))

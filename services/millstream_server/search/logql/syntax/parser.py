@@ -1,4 +1,8 @@
-"""Parses and validates LogQL queries. Every unsupported construct is rejected by name."""
+"""Parses and validates LogQL queries. Every unsupported construct is rejected by name.
+
+This is a recursive descent parser. For example, ``sum(rate({app="shop"}[5m])) > 1`` becomes a
+``BinaryOperation`` whose left side is a ``VectorAggregation`` of a ``RangeAggregation``.
+"""
 
 from typing import cast, get_args
 
@@ -32,7 +36,7 @@ def parse(text: str, may_match_all: bool = False) -> tree.Query:
 
     ``may_match_all`` allows selectors that require no label, such as ``{}``.
     """
-    query = _Parser(text, may_match_all).parse()
+    query = _LogQLParser(text, may_match_all).parse()
     Tokens(format_query(query))  # The printed form must be within the limits too.
     return query
 
@@ -45,7 +49,7 @@ def parse_log_query(text: str, may_match_all: bool = False) -> tree.LogQuery:
     return query
 
 
-class _Range(msgspec.Struct):
+class _RangeArgument(msgspec.Struct):
     """The argument of a range aggregation, while it is parsed."""
 
     query: tree.LogQuery
@@ -54,7 +58,7 @@ class _Range(msgspec.Struct):
     offset_ns: int = 0
 
 
-class _Parser:
+class _LogQLParser:
     def __init__(self, text: str, may_match_all: bool) -> None:
         self._tokens = Tokens(text)
         self._may_match_all = may_match_all
@@ -177,7 +181,7 @@ class _Parser:
             function, found.query, found.range_ns, found.offset_ns, found.unwrap, grouping, quantile
         )
 
-    def _range(self) -> _Range:
+    def _range(self) -> _RangeArgument:
         """Consume a log query whose range follows either the selector or the pipeline."""
         tokens = self._tokens
         if tokens.peek().text == "(":
@@ -187,7 +191,7 @@ class _Parser:
             problem = "subqueries are not supported; a range aggregation needs a stream selector"
             raise tokens.error(problem, tokens.peek())
         else:
-            found = _Range(tree.LogQuery(stages.read_selector(tokens, self._may_match_all)))
+            found = _RangeArgument(tree.LogQuery(stages.read_selector(tokens, self._may_match_all)))
         self._window(found)
         if not found.query.stages and not found.unwrap:
             found.query = tree.LogQuery(found.query.matchers, stages.read_stages(tokens))
@@ -195,7 +199,7 @@ class _Parser:
             self._window(found)
         return found
 
-    def _window(self, found: _Range) -> None:
+    def _window(self, found: _RangeArgument) -> None:
         tokens = self._tokens
         if found.range_ns or not tokens.accept("["):
             return
@@ -210,7 +214,8 @@ class _Parser:
 
     def _grouping(self, including: str, excluding: str) -> tree.Grouping | None:
         tokens = self._tokens
-        if not (word := tokens.accept(including, excluding)):
+        word = tokens.accept(including, excluding)
+        if not word:
             return None
         with tokens.parentheses():
             names = () if tokens.peek().text == ")" else tokens.separated(tokens.name)
@@ -218,12 +223,14 @@ class _Parser:
 
     def _number(self, description: str) -> float:
         text = self._tokens.signed(description)
-        if (number := parse_number(text)) is None:
+        number = parse_number(text)
+        if number is None:
             raise self._tokens.error(f"`{text}` is not a decimal number")
         return number
 
     def _duration(self) -> int:
         text = self._tokens.signed("a duration such as 5m")
-        if (nanoseconds := parse_duration_ns(text)) is None:
+        nanoseconds = parse_duration_ns(text)
+        if nanoseconds is None:
             raise self._tokens.error(f"`{text}` is not a duration such as 30s, 5m or 1h30m")
         return nanoseconds

@@ -54,14 +54,17 @@ def _stage(stage: tree.Stage) -> str:
         case tree.LineFilter(operator, values):
             return f"{operator} {' or '.join(map(_quote, values))}"
         case tree.Json(paths):
-            keyword, items = "json", [f"{name}={_quote(_path(path))}" for name, path in paths]
+            keyword = "json"
+            items = [f"{name}={_quote(_path(path))}" for name, path in paths]
         case tree.Logfmt(keys, strict, keep_empty):
             keyword = "logfmt" + " --strict" * strict + " --keep-empty" * keep_empty
             items = [f"{name}={_quote(key)}" for name, key in keys]
         case tree.Unpack():
-            keyword, items = "unpack", []
+            keyword = "unpack"
+            items = []
         case tree.LabelFormat(renames):
-            keyword, items = "label_format", list(map("=".join, renames))
+            keyword = "label_format"
+            items = list(map("=".join, renames))
         case tree.Drop(labels) | tree.Keep(labels):
             keyword = "drop" if isinstance(stage, tree.Drop) else "keep"
             items = [label if isinstance(label, str) else _filter(label) for label in labels]

@@ -124,7 +124,8 @@ def _operand(tokens: Tokens, operator: str) -> str:
 
 
 def _stage(tokens: Tokens) -> tree.Stage:
-    word, following = tokens.peek().word, tokens.peek(1).text
+    word = tokens.peek().word
+    following = tokens.peek(1).text
     # A label may be named like a stage, but `| json != "a"` is a parser and a line filter.
     is_complete = word in tree.BARE_STAGES and following in ("!=", "!~")
     if word == "(" or (following in _LABEL_OPERATORS and not is_complete):
@@ -237,6 +238,7 @@ def _predicate(tokens: Tokens) -> tree.LabelFilter:
     comparison = cast(tree.ComparisonOperator, "==" if operator == "=" else operator)
     text = tokens.signed(f"a number, duration or size after `{operator}` (compare text with `=`)")
     for unit in get_args(tree.Unit):
-        if (value := convert(text, unit)) is not None:
+        value = convert(text, unit)
+        if value is not None:
             return tree.Comparison(name, comparison, value, unit)
     raise tokens.error(f"`{text}` is not a number, a duration such as 250ms or a size such as 20KB")
