@@ -100,7 +100,10 @@ def from_arrow(
 
 
 def converted(
-    old: Sequence[Column], stored: pa.Table, new: Sequence[Column], lines: Callable[[], Lines]
+    old: Sequence[Column],
+    stored: pa.Table,
+    new: Sequence[Column],
+    lines: Callable[[], Lines],
 ) -> list[pa.Array]:
     """Return the arrays of a row group for other columns. Its lines are parsed only for the fields
     that had no column of the same type."""

@@ -72,7 +72,7 @@ class Rewritten(Struct, frozen=True, tag=True):
     outline_bytes: int
     parquet_bytes: int
     index_bytes: int
-    # The number of rows, and ``Manifest.record_bytes``.
+    # The number of rows, and ``ParquetManifest.record_bytes``.
     record_count: int
     record_bytes: int
 

@@ -93,7 +93,7 @@ class Undecodable(Struct, frozen=True):
     reason: str
 
 
-class Manifest(Struct, frozen=True):
+class ParquetManifest(Struct, frozen=True):
     """The description of a Parquet file."""
 
     groups: tuple[RowGroup, ...]
@@ -123,7 +123,7 @@ class Trailer(NamedTuple):
     file_bytes: int
 
 
-def encode_tail(manifest: Manifest, footer: bytes) -> bytes:
+def encode_tail(manifest: ParquetManifest, footer: bytes) -> bytes:
     """Return the bytes that follow the column chunks. ``footer`` includes the last eight bytes."""
     encoded = msgpack.encode(manifest, order="deterministic")
     digest = _digest(encoded, FORMAT_VERSION, footer)
@@ -141,7 +141,7 @@ def read_trailer(file: RangeReader) -> Trailer:
     return Trailer(digest, version, position - length, length, size)
 
 
-def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
+def read_tail(file: RangeReader, trailer: Trailer) -> tuple[ParquetManifest, bytes]:
     """Return the manifest and the footer. Raises CorruptFileError, NewerFormatError and OSError."""
     tail = read_exactly(file, trailer.position, trailer.file_bytes - trailer.position)
     encoded = tail[: trailer.manifest_bytes]
@@ -152,16 +152,16 @@ def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
         raise NewerFormatError(
             f"the sealed segment has format {trailer.version}: upgrade this node to read it"
         )
-    return msgpack.decode(encoded, type=Manifest), footer
+    return msgpack.decode(encoded, type=ParquetManifest), footer
 
 
-def read_manifest(file: RangeReader) -> Manifest:
+def read_manifest(file: RangeReader) -> ParquetManifest:
     """Return the verified manifest of a file. Raises the errors of ``read_tail``."""
     manifest, _ = read_tail(file, read_trailer(file))
     return manifest
 
 
-def verify_checksums(file: RangeReader) -> Manifest:
+def verify_checksums(file: RangeReader) -> ParquetManifest:
     """Verify every byte of a file, and return its manifest. Raises the errors of ``read_tail``."""
     manifest = read_manifest(file)
     verify_start(file)

@@ -2,7 +2,7 @@
 
 ==========  ======================================================================================
 header      magic, format version, size of the directory, CRC-32C of the directory
-directory   ``Directory`` in MessagePack
+directory   ``IndexDirectory`` in MessagePack
 stripes     ``STRIPES`` blocks. Block *n* has the *n*-th slice of every row group's bitmap.
 sections    a block for each section, in the order of the directory
 ==========  ======================================================================================
@@ -46,7 +46,7 @@ class Section(msgspec.Struct, frozen=True):
     data: bytes
 
 
-class Directory(msgspec.Struct, frozen=True, kw_only=True):
+class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True):
     """The table of contents. Readers ignore fields that they do not know."""
 
     #: Identifies the content of the Parquet file.

@@ -18,13 +18,13 @@ from millstream_server.sealing.index.layout import (
     NORMALIZATION_VERSION,
     STRIPES,
     Bitmap,
-    Directory,
+    IndexDirectory,
     block_checksum,
 )
 
 # A corrupt size must not cause a huge allocation.
 _DIRECTORY_BYTES_MAX = 64 << 20
-_decode_directory = msgspec.msgpack.Decoder(Directory).decode
+_decode_directory = msgspec.msgpack.Decoder(IndexDirectory).decode
 
 
 class UnusableIndexError(Exception):
@@ -99,7 +99,7 @@ class SearchIndex:
     def _stripe_position(self, number: int) -> int:
         return self._stripes_start + number * (self.slice_starts[-1] + CHECKSUM_BYTES)
 
-    def _read_directory(self) -> tuple[Directory, int, int]:
+    def _read_directory(self) -> tuple[IndexDirectory, int, int]:
         """Return the directory, its checksum and its end."""
         data = self._read(0, FIRST_READ_BYTES)
         if len(data) < HEADER.size or not data.startswith(MAGIC):

@@ -13,7 +13,7 @@ from millstream_server.sealing.index.layout import (
     NORMALIZATION_VERSION,
     STRIPES,
     Bitmap,
-    Directory,
+    IndexDirectory,
     Section,
     block_checksum,
 )
@@ -25,7 +25,7 @@ def encode_index(
     """Return the index of the Parquet file with this identity, given each row group's bitmap."""
     slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
     directory = msgspec.msgpack.encode(
-        Directory(
+        IndexDirectory(
             identity=identity,
             normalization_version=NORMALIZATION_VERSION,
             unicode_version=unidata_version,

@@ -20,7 +20,7 @@ from millstream_server.sealing.format.cached import Range, require
 from millstream_server.sealing.format.manifest import (
     CHUNK,
     MAGIC,
-    Manifest,
+    ParquetManifest,
     RangeReader,
     Trailer,
     read_chunks,
@@ -95,7 +95,7 @@ class ReadCache:
     content and hold no descriptor, so they are never stale and never occupy disk space."""
 
     def __init__(self, footer_bytes: int = 64 * _MIB, row_bytes: int = 32 * _MIB) -> None:
-        self.manifests: Recent[Manifest] = Recent(footer_bytes // 4)
+        self.manifests: Recent[ParquetManifest] = Recent(footer_bytes // 4)
         self.footers: Recent[_Footer] = Recent(footer_bytes)
         self.rows: Recent[Rows] = Recent(row_bytes)
 
@@ -199,7 +199,7 @@ class SealedFile:
         return self._cache.footers.get(trailer, lambda: _read_footer(self._file, trailer))
 
 
-def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[Manifest, int]:
+def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[ParquetManifest, int]:
     manifest, _ = read_tail(file, trailer)
     return manifest, _MANIFEST_GROWTH * trailer.manifest_bytes
 

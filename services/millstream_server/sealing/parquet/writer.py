@@ -14,7 +14,7 @@ from millstream_server.sealing.format.manifest import (
     FORMAT_VERSION,
     MAGIC,
     CorruptFileError,
-    Manifest,
+    ParquetManifest,
     RowGroup,
     Undecodable,
     encode_tail,
@@ -28,7 +28,7 @@ from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import flags_of, headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.groups import record_sizes
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.sealing.worker.files.job_files import Target
+from millstream_server.sealing.worker.files.job_files import TargetFile
 
 # On log lines with random ids, level 1 is faster than the default of 3, and its output is smaller.
 _ZSTD_LEVEL = 1
@@ -48,7 +48,7 @@ class SealedFileWriter:
     """Writes row groups, and then the manifest and the footer."""
 
     def __init__(
-        self, target: Target, fields: Sequence[pa.Field], metadata: Mapping[bytes, bytes]
+        self, target: TargetFile, fields: Sequence[pa.Field], metadata: Mapping[bytes, bytes]
     ) -> None:
         """``fields`` describes the field columns, and ``metadata`` goes into the footer."""
         self._target = target
@@ -118,7 +118,7 @@ class SealedFileWriter:
             footer = with_groups(footer, entries)
         self._target.flush()
         groups = self._with_checksums(pq.read_metadata(pa.BufferReader(MAGIC + footer)))
-        manifest = Manifest(tuple(groups), tuple(undecodable), parser_version)
+        manifest = ParquetManifest(tuple(groups), tuple(undecodable), parser_version)
         self._target.write(encode_tail(manifest, footer))
         self._target.finish()
         sealed = SealedFile(self._target)

@@ -45,7 +45,7 @@ def is_full(size_bytes: int, group_bytes: int) -> bool:
     return 3 * size_bytes >= group_bytes
 
 
-class Grouper:
+class RowGrouper:
     """Forms row groups of a target size. It holds back half a group, so that the last group is
     not small unless it is the only one. With a target of 4 MiB, 9 MiB become groups of 4 and 5."""
 

@@ -17,7 +17,7 @@ from millstream_server.sealing.format.jobs import Divided, DivideJob, Filled, Fi
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.sealing.worker.files.job_files import blaming
-from millstream_server.sealing.worker.fill import Filler
+from millstream_server.sealing.worker.fill import PlaceholderFiller
 from millstream_server.storage.batches.timestamp_types import newest_record_ms
 from millstream_server.storage.segment.scan import (
     CorruptSegmentError,
@@ -62,7 +62,7 @@ def fill_piece(job: FillPieceJob, files: Files, cache: ReadCache | None) -> Fill
     frames: list[bytes] = []
     bytes_left = job.bytes_min
     with blaming(job.parquet.file.key):
-        filler = Filler(SealedFile(CachedFile(files, job.parquet), cache))
+        filler = PlaceholderFiller(SealedFile(CachedFile(files, job.parquet), cache))
         for batch, header in _batches(files, job.outline, job.piece):
             if header.next_offset <= job.offset:
                 continue

@@ -15,7 +15,7 @@ from millstream_server.sealing.worker.files.job_files import reading, writing
 from millstream_server.sealing.worker.files.sources import source_batches
 
 
-class Filler:
+class PlaceholderFiller:
     """Fills the placeholders of one Parquet file."""
 
     def __init__(self, sealed: SealedFile) -> None:
@@ -53,7 +53,7 @@ def fill(job: FillJob, files: Files, cache: ReadCache | None) -> Filled:
     pieces: list[bytes] = []
     with reading(files, job.parquet_path) as file:
         sealed = SealedFile(file, cache)
-        filler = Filler(sealed)
+        filler = PlaceholderFiller(sealed)
         groups = set()
         for _, start, end in iterate_frames(job.frames):
             batch = job.frames[start:end]
@@ -72,7 +72,7 @@ def unseal(job: UnsealJob, files: Files) -> Unsealed:
     """Write the batches that readers of a sealed segment receive. Raises JobError."""
     with writing(files, job.target_path) as target:
         with reading(files, job.source.paths.parquet) as file:
-            filler = Filler(SealedFile(file))
+            filler = PlaceholderFiller(SealedFile(file))
             for batch, header in source_batches(files, job.source):
                 for rebuilt in filler.batches(batch, header):
                     target.write(frame(rebuilt))

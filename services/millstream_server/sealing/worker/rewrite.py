@@ -29,14 +29,14 @@ from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.sealing.rows.groups import between, is_full
 from millstream_server.sealing.worker.erasure_jobs import remainder, row_offsets
-from millstream_server.sealing.worker.files.job_files import Target, blaming, reading, writing
+from millstream_server.sealing.worker.files.job_files import TargetFile, blaming, reading, writing
 from millstream_server.sealing.worker.files.sources import (
     batches_in,
     source_batches,
     source_headers,
 )
-from millstream_server.sealing.worker.fill import Filler
-from millstream_server.sealing.worker.row_output import Reusable, RowOutput
+from millstream_server.sealing.worker.fill import PlaceholderFiller
+from millstream_server.sealing.worker.row_output import ReusableParts, RowOutput
 from millstream_server.sealing.worker.verify import ExpectedRows
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.erased_batches import erased_offsets
@@ -89,7 +89,7 @@ def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None
 class _SegmentRewriter:
     """Sends each batch of the sources to the outline, and its committed records to the rows."""
 
-    def __init__(self, job: RewriteJob, files: Files, outline: Target, rows: RowOutput) -> None:
+    def __init__(self, job: RewriteJob, files: Files, outline: TargetFile, rows: RowOutput) -> None:
         self._job = job
         self._files = files
         self._outline_file = outline
@@ -179,7 +179,7 @@ class _SegmentRewriter:
         rows_start = start_offset  # The rows from here on have not been copied yet.
         reusable = self._reusable(source, sealed)
         undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
-        filler = Filler(sealed)
+        filler = PlaceholderFiller(sealed)
         for batch, header in source_batches(self._files, source):
             if self._is_sealed_again(header, sealed):
                 self._copy_rows(sealed, reusable, range(rows_start, header.base_offset))
@@ -203,11 +203,11 @@ class _SegmentRewriter:
             return bool(row_offsets(sealed, header))
         return is_placeholder(header) and header.base_offset < job.start_offset
 
-    def _reusable(self, source: SealedSource, sealed: SealedFile) -> list[Reusable]:
+    def _reusable(self, source: SealedSource, sealed: SealedFile) -> list[ReusableParts]:
         columns = field_columns(sealed)
         (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
         return [
-            Reusable(
+            ReusableParts(
                 columns,
                 bitmaps[number] if bitmaps else None,
                 summaries[number] if summaries and summaries[number].streams else None,
@@ -215,7 +215,9 @@ class _SegmentRewriter:
             for number in range(len(sealed.groups))
         ]
 
-    def _copy_rows(self, sealed: SealedFile, reusable: Sequence[Reusable], offsets: range) -> None:
+    def _copy_rows(
+        self, sealed: SealedFile, reusable: Sequence[ReusableParts], offsets: range
+    ) -> None:
         if not offsets:
             return
         for number in sealed.groups_in(offsets.start, offsets.stop):

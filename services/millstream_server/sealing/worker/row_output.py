@@ -36,13 +36,13 @@ from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import number_array, numbers_of, strings_of
-from millstream_server.sealing.rows.groups import Grouper, is_full
+from millstream_server.sealing.rows.groups import RowGrouper, is_full
 from millstream_server.sealing.rows.lines import lines_of, texts_beside_values
 from millstream_server.sealing.rows.schema import Rows
-from millstream_server.sealing.worker.files.job_files import Target
+from millstream_server.sealing.worker.files.job_files import TargetFile
 
 
-class Reusable(NamedTuple):
+class ReusableParts(NamedTuple):
     """What an earlier rewrite derived from a row group. A part that is None is derived again."""
 
     # The field columns that the rows include, along with their nanoseconds.
@@ -55,14 +55,18 @@ class RowOutput:
     """Receives rows in offset order, and writes the Parquet file and the search index."""
 
     def __init__(
-        self, parquet: Target, index: Target, columns: Sequence[Column] | None, group_bytes: int
+        self,
+        parquet: TargetFile,
+        index: TargetFile,
+        columns: Sequence[Column] | None,
+        group_bytes: int,
     ) -> None:
         """If ``columns`` is None, the first row group determines the field columns."""
         self._parquet = parquet
         self._index = index
         self._columns = columns
         self._group_bytes = group_bytes
-        self._grouper = Grouper(group_bytes)
+        self._grouper = RowGrouper(group_bytes)
         self._writer: SealedFileWriter | None = None
         self._bitmaps: list[Bitmap] = []
         self._summaries: list[Summaries] = []
@@ -70,9 +74,9 @@ class RowOutput:
     def add(self, rows: Rows) -> None:
         """Add any number of rows."""
         for group in self._grouper.add({name: rows[name] for name in schema.RECORDS.names}):
-            self._write(group, Reusable())
+            self._write(group, ReusableParts())
 
-    def add_group(self, source: SealedFile, number: int, reusable: Reusable) -> None:
+    def add_group(self, source: SealedFile, number: int, reusable: ReusableParts) -> None:
         """Add a full row group. It stays as it is, unless that would leave a small one before."""
         pending_bytes = self._grouper.pending_bytes
         if pending_bytes and not is_full(pending_bytes, self._group_bytes):
@@ -104,7 +108,7 @@ class RowOutput:
 
     def _flush(self) -> None:
         for group in self._grouper.finish():
-            self._write(group, Reusable())
+            self._write(group, ReusableParts())
 
     def _open(self) -> SealedFileWriter:
         if self._writer is None:
@@ -114,7 +118,7 @@ class RowOutput:
             self._writer = SealedFileWriter(self._parquet, fields, metadata)
         return self._writer
 
-    def _write(self, rows: Rows, reusable: Reusable) -> None:
+    def _write(self, rows: Rows, reusable: ReusableParts) -> None:
         lines = cache(lambda: lines_of(rows))
         if self._columns is None:
             self._columns = choose_columns(lines(), STORED.names)
@@ -127,7 +131,7 @@ class RowOutput:
 
 
 def _derive(
-    rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: Reusable
+    rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: ReusableParts
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
     names = stored_names(columns)

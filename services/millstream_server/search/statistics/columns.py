@@ -24,7 +24,7 @@ from millstream_server.search.statistics.field_values import (
     FieldValues,
     text_in_cell,
 )
-from millstream_server.search.statistics.partial import Input, Partial, Plan
+from millstream_server.search.statistics.partial import Partial, Plan, StatisticsInput
 
 # No two decimals of up to 15 digits denote the same double.
 _DIGITS_LIMIT = 1e15
@@ -45,7 +45,11 @@ def partials_of(
 
 
 def _fill(
-    results: list[FieldValues], source: Input, table: FieldTable, rows: Integers, groups: Integers
+    results: list[FieldValues],
+    source: StatisticsInput,
+    table: FieldTable,
+    rows: Integers,
+    groups: Integers,
 ) -> None:
     cells = table.cells(source.field.name)
     codes = cells.codes.take(rows)

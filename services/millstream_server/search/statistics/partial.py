@@ -48,7 +48,7 @@ class Partial(Struct, array_like=True, gc=False):
         return msgpack.encode(self)
 
 
-class Input:
+class StatisticsInput:
     """A field whose numbers, or else whose distinct values, some statistics need."""
 
     def __init__(self, name: str, functions: set[str]) -> None:
@@ -79,7 +79,7 @@ class Plan:
             key = (field, function == "distinct")
             functions.setdefault(key, set()).add(function)
             self.input_indexes.append(list(functions).index(key))
-        self.inputs = [Input(field, needed) for (field, _), needed in functions.items()]
+        self.inputs = [StatisticsInput(field, needed) for (field, _), needed in functions.items()]
         self.fields = list(dict.fromkeys(field for field, _ in functions))
         self.decode = msgpack.Decoder(Partial).decode
 

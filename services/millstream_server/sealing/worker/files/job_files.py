@@ -55,7 +55,7 @@ def reading(files: Files, path: str) -> Iterator[File]:
         yield file
 
 
-class Target:
+class TargetFile:
     """A new file, which is written in order. Writes raise JobError."""
 
     def __init__(self, file: File, path: str) -> None:
@@ -107,12 +107,12 @@ class Target:
 
 
 @contextmanager
-def writing(files: Files, path: str) -> Iterator[Target]:
+def writing(files: Files, path: str) -> Iterator[TargetFile]:
     """Create a target, and remove it if the job fails."""
     try:
         with blaming(path, FailureKind.BAD_OUTPUT), closing(files.open(path, create=True)) as file:
             file.truncate(0)
-            yield Target(file, path)
+            yield TargetFile(file, path)
     except BaseException:
         with suppress(OSError):  # The next start removes the file.
             files.remove(path)
