@@ -99,7 +99,7 @@ def _encoded_counts(
 
 
 class ValueSummaries:
-    """A ``Table`` with an entry for each row group. It is certain if all of its rows match."""
+    """A ``Table`` with an entry for each row group, which is certain if all its rows match."""
 
     def __init__(self, sections: Sequence[bytes]) -> None:
         self._sections = sections

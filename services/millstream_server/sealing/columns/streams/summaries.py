@@ -45,7 +45,7 @@ _GROUP_BYTES = 1024
 
 
 class _StreamSummary(msgspec.Struct, array_like=True):
-    #: Each ``Origin`` is encoded separately, so that a reader decodes it once for the whole file.
+    #: Each origin is encoded separately, so that a reader decodes it once for the whole file.
     origins: list[bytes]
     #: The origin of each row, compressed.
     codes: bytes
