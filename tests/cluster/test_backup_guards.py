@@ -8,7 +8,7 @@ import pytest
 
 from millstream_server.archive.store.bucket_options import client_config
 from millstream_server.archive.store.location import parse_url
-from millstream_server.archive.store.multipart_uploads import MultipartUploads
+from millstream_server.archive.store.signed_requests import MultipartUploads
 from millstream_server.cli.main import main
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.small_s3 import Rejection, SmallS3

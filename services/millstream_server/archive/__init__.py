@@ -1,1 +1,5 @@
-"""The archive: sealed segments in object storage, their manifests, and a cache for reading them."""
+"""The archive of sealed segments in object storage. docs/design/archive.md describes the design.
+
+``store`` sends the requests to buckets and folders, ``manifests`` lists a partition's segments, and
+``cache`` keeps downloaded ranges for readers. The brokers' uploads and reads are in ``broker``.
+"""

@@ -22,8 +22,8 @@ from millstream_server.archive.manifests.names import cluster_folder, root_of
 from millstream_server.archive.recognition import witness_keys
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.archive.store.probe import probe
-from millstream_server.archive.usability import Usability
+from millstream_server.archive.store.opening import probe
+from millstream_server.archive.usability import UsabilityTracker
 from millstream_server.cluster.archive_calls import bind_archive
 from millstream_server.cluster.metadata_plane import NodePlane
 
@@ -61,7 +61,7 @@ class ArchiveBinding:
         self._cluster = cluster
         self._random = random
         self._interval_s = check_interval_ms / 1000
-        self._usability = Usability(self._interval_s)
+        self._usability = UsabilityTracker(self._interval_s)
         # Names this process's probe, and its marker if the cluster has none yet.
         self._own_id = random.randbytes(8).hex()
         self._has_spare_marker = False
@@ -69,7 +69,9 @@ class ArchiveBinding:
         self._marker_error: StoreError | None = None
         self._write_error: StoreError | None = None
         self._logged_cause: Cause | None = None
-        self._checks_begun = self._newest_result = 0
+        # Checks are numbered, so that a slow one cannot overwrite the result of a later one.
+        self._checks_begun = 0
+        self._newest_result = 0
         self._checked = asyncio.Event()
         self._failed = asyncio.Event()
 
@@ -87,8 +89,10 @@ class ArchiveBinding:
         image = self._cluster.image
         if not image.archive.archive_id:
             raise self.problem or StoreError(Cause.FAILED, "the archive has no marker yet")
-        key = self.store.marker_key = marker_key(image.cluster_id, image.archive.archive_id)
-        number = self._checks_begun = self._checks_begun + 1
+        key = marker_key(image.cluster_id, image.archive.archive_id)
+        self.store.marker_key = key
+        self._checks_begun += 1
+        number = self._checks_begun
         error = None
         try:
             await self._find_marker(image, key)
@@ -143,9 +147,12 @@ class ArchiveBinding:
             return False
 
     async def replace_lost(self) -> bool:
-        """Bind the cluster to a new, empty archive at the same URL, and return True. If the store
-        still has any of the cluster's data, keep that archive instead, and return False. Raises
-        ServiceError unless the store responds, and lacks the current marker."""
+        """Bind the cluster to a new, empty archive at the same URL, and return True.
+
+        The new id clears all pointers and tombstones in the metadata. If the store still has any of
+        the cluster's data, that archive keeps its id and gets its marker back, and the result is
+        False. Raises ServiceError unless the store responds, and lacks the current marker.
+        """
         try:
             return await self._replace_lost()
         except StoreError as error:
@@ -232,7 +239,8 @@ class ArchiveBinding:
     async def _bind(self) -> None:
         image = self._cluster.image
         key = marker_key(image.cluster_id, self._own_id)
-        if archive_id := image.archive.archive_id:
+        archive_id = image.archive.archive_id
+        if archive_id:
             if archive_id == self._own_id:
                 self._has_spare_marker = False
             elif self._has_spare_marker:  # Another broker's marker won.

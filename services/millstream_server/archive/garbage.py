@@ -2,6 +2,10 @@
 
 An object is deleted only on evidence that no manifest will refer to it again, after a grace period
 for the readers of older manifests, and unless it is pinned.
+
+For example, let the committed head have the sequence number 7, and the leader epoch be 3. An object
+that the manifest lacks is abandoned if it was written for head 7 or an earlier one, or for head 8
+in epoch 2. One for head 8 in epoch 3 may be an upload in progress.
 """
 
 from collections.abc import Hashable, Iterable, Set

@@ -14,8 +14,8 @@ from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.changes import (
     Change,
     Limits,
+    ManifestRevision,
     PageNeededError,
-    Revision,
     revise,
 )
 from millstream_server.archive.manifests.format import (
@@ -40,6 +40,8 @@ _Span = TypeVar("_Span", bound=Span)
 
 
 class _Download(Struct):
+    """A download that concurrent calls share. The last one to leave cancels it."""
+
     task: "asyncio.Task[Any]"
     waiter_count: int = 0
 
@@ -113,7 +115,7 @@ class ManifestLoader:
         stem: Stem,
         now_ms: int,
         limits: Limits,
-    ) -> Revision:
+    ) -> ManifestRevision:
         """Call ``changes.revise`` with the pages that it needs, and cache the new head."""
         pages: dict[str, Sequence[ArchivedSegment]] = {}
         while True:
@@ -133,11 +135,13 @@ class ManifestLoader:
         key = folder.key(ref.name)
         if key in self._cached:
             self._cached.move_to_end(key)
-            return cast(_Decoded, self._cached[key][0])
+            decoded, _ = self._cached[key]
+            return cast(_Decoded, decoded)
         download = self._downloads.get(key)
         if download is None:
             task = asyncio.create_task(self._download(key, ref, decode))
-            download = self._downloads[key] = _Download(task)
+            download = _Download(task)
+            self._downloads[key] = download
         download.waiter_count += 1
         try:
             return cast(_Decoded, await asyncio.shield(download.task))

@@ -15,6 +15,7 @@ from millstream_server.archive.manifests.names import (
     Stem,
 )
 from millstream_server.archive.store.interface import FilePart, ObjectStore
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.runtime.system.gil import sharing_gil
 from millstream_server.sealing.format.jobs import SealedPaths
 from millstream_server.sealing.format.manifest import read_tail, read_trailer
@@ -37,7 +38,7 @@ class SegmentUpload:
     def __init__(
         self,
         stem: Stem,
-        offsets: range,
+        offsets: OffsetRange,
         epochs: Sequence[EpochStart],
         aborted: Sequence[AbortedTransaction],
     ) -> None:
@@ -87,8 +88,10 @@ class SegmentUpload:
 
     def _add(self, files: OpenFiles, path: str, suffix: str) -> ObjectRef:
         file = self._opened.enter_context(closing(files.open(path, read_only=True)))
-        name, size, checksum = f"{self._stem}{suffix}", file.size(), 0
-        for position in sharing_gil(range(0, size, _PIECE_BYTES)):
+        name = f"{self._stem}{suffix}"
+        size = file.size()
+        checksum = 0
+        for position in sharing_gil(OffsetRange(0, size, _PIECE_BYTES)):
             checksum = google_crc32c.extend(checksum, file.read(position, _PIECE_BYTES))
         self._parts[name] = FilePart(file, size, checksum)
         return ObjectRef(name, size, checksum)

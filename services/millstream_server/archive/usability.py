@@ -8,18 +8,20 @@ _STEADY_INTERVALS = 2
 _EXPIRY_INTERVALS = 1.5
 
 
-class Usability:
+class UsabilityTracker:
     """The latest series of equal check results. Times are monotonic."""
 
     def __init__(self, interval_s: float) -> None:
         self._interval_s = interval_s
         self._usable: bool | None = None
-        self._first_s = self._last_s = -inf
+        self._first_s = -inf
+        self._last_s = -inf
 
     def note(self, now_s: float, *, usable: bool) -> None:
         """Record the result of a check."""
         if usable != self._usable or (usable and self._is_expired(now_s)):
-            self._usable, self._first_s = usable, now_s
+            self._usable = usable
+            self._first_s = now_s
         self._last_s = now_s
 
     def steady(self, now_s: float) -> bool | None:

@@ -1,9 +1,17 @@
-"""Compares a partition's backup with its log, if another cluster may have written the backup."""
+"""Compares a partition's backup with its log, if another cluster may have written the backup.
+
+Suppose that a manifest ends at offset 600. The comparison reads the log's batch with offset 599. If
+that batch was appended at the same millisecond as the backup's last one, both are the same batch. A
+clone can repeat the offset and the leader epoch, but hardly the time.
+
+If retention has deleted the batch, the result is unknown. The manifest is then continued, but a
+compacted log is copied again as a whole.
+"""
 
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.divergence import (
-    Agreement,
+    LogAgreement,
     compare_batch,
     has_lost_records,
     last_common_offset,
@@ -24,21 +32,21 @@ class LogComparison:
 
     async def compare(
         self, folder: PartitionFolder, backup: PartitionBackup, source: LogSource
-    ) -> Agreement:
+    ) -> LogAgreement:
         """Return whether a backup is an earlier state of a log."""
         state = source.state
         # The copier never moves the log start offset back, so another cluster's trim would stay.
         if has_lost_records(backup, state) or backup.log_start_offset > state.log_start_offset:
-            return Agreement.DIVERGED
+            return LogAgreement.DIVERGED
         offset = last_common_offset(backup, state)
         if offset is None:
-            return Agreement.UNKNOWN
+            return LogAgreement.UNKNOWN
         try:
             _, header = next(batches_in(await source.read(offset, offset + 1, 1)))
         except TrimmedError:
-            return Agreement.UNKNOWN
+            return LogAgreement.UNKNOWN
         if header.append_timestamp_ms == backup.append_timestamp_ms:
-            return Agreement.SAME
+            return LogAgreement.SAME
         backed_up_ms = await self._last_append_ms(folder, backup)
         return compare_batch(backed_up_ms, header, is_compacted=state.is_compacted)
 
@@ -46,7 +54,7 @@ class LogComparison:
         self, folder: PartitionFolder, checkpointed: PartitionBackup | None, source: LogSource
     ) -> PartitionBackup | None:
         """Return a checkpoint's manifest, unless it may have the records of another cluster."""
-        if checkpointed and await self.compare(folder, checkpointed, source) is Agreement.SAME:
+        if checkpointed and await self.compare(folder, checkpointed, source) is LogAgreement.SAME:
             return checkpointed
         return None
 
@@ -56,7 +64,7 @@ class LogComparison:
             manifest = await self._loader.manifest(folder, backup.manifest)
             entry = await self._loader.entry_at(folder, manifest, backup.end_offset - 1)
             if not isinstance(entry, Chunk):
-                return (entry or backup).append_timestamp_ms
+                return entry.append_timestamp_ms if entry else backup.append_timestamp_ms
             frames = await self._loader.batches(folder, entry, self._offload)
         except StoreError as error:
             if error.cause not in LOST:

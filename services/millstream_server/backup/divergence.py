@@ -23,7 +23,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
 from millstream.record import BatchHeader
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.backup.format.names import sequence_of
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.source import LogState
 from millstream_server.storage.batches.compacted_batches import is_joined
@@ -34,7 +34,7 @@ _SEALED_PRECISION_MS = 1_000
 _LOST_RECORDS = "its log has lost records that only the backup has"
 
 
-class Agreement(Enum):
+class LogAgreement(Enum):
     """How a partition's backup relates to its log."""
 
     SAME = auto()
@@ -45,17 +45,12 @@ class Agreement(Enum):
 
 def unrecorded_names(names: Iterable[str], recorded_name: str, sequence: int) -> list[str]:
     """Return the published points that rival or follow the recorded one, which has ``sequence``."""
-    return [name for name in names if name != recorded_name and _sequence_of(name) >= sequence]
+    return [name for name in names if name != recorded_name and sequence_of(name) >= sequence]
 
 
 def rival_names(names: Sequence[str]) -> list[str]:
     """Return the published points that have the same sequence number as the last of ``names``."""
-    return unrecorded_names(names, names[-1], _sequence_of(names[-1])) if names else []
-
-
-def _sequence_of(name: str) -> int:
-    stem = Stem.parse(name)
-    return stem.sequence if stem else 0
+    return unrecorded_names(names, names[-1], sequence_of(names[-1])) if names else []
 
 
 def has_lost_records(backup: PartitionBackup, state: LogState) -> bool:
@@ -76,19 +71,19 @@ def last_common_offset(backup: PartitionBackup, state: LogState) -> int | None:
     return offset if offset >= max(backup.log_start_offset, state.log_start_offset) else None
 
 
-def compare_batch(backed_up_ms: int, header: BatchHeader, *, is_compacted: bool) -> Agreement:
+def compare_batch(backed_up_ms: int, header: BatchHeader, *, is_compacted: bool) -> LogAgreement:
     """Compare the append time of a backup's last record with the log's batch at that offset."""
     later_ms = header.append_timestamp_ms - backed_up_ms
     if later_ms == 0:
-        return Agreement.SAME
+        return LogAgreement.SAME
     if later_ms < 0:
-        return Agreement.DIVERGED
+        return LogAgreement.DIVERGED
     # A merged batch has the append time of its last part.
     if is_joined(header) and later_ms < _SEALED_PRECISION_MS:
-        return Agreement.SAME
+        return LogAgreement.SAME
     if not header.record_count or (is_joined(header) and is_compacted):
-        return Agreement.UNKNOWN
-    return Agreement.DIVERGED
+        return LogAgreement.UNKNOWN
+    return LogAgreement.DIVERGED
 
 
 def is_seam(last: BatchHeader, first: BatchHeader) -> bool:

@@ -2,6 +2,10 @@
 
 An object enters a point either with the sequence number in its name, or from the previous point.
 Once a point with that number is committed, an object that no live point refers to is garbage.
+
+For example, point 8 merges a chunk that was written for point 5. The old chunk is garbage as soon
+as no point from 5 to 7 is live. A chunk that was written for point 9 is not garbage, although no
+point refers to it: its round may still be running.
 """
 
 from collections import defaultdict
@@ -19,6 +23,7 @@ from millstream_server.backup.format.names import (
     is_backup_object,
     points_folder,
     published_folder,
+    sequence_of,
 )
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.loader import BackupLoader
@@ -70,30 +75,37 @@ async def find_garbage(
     """Return the keys of all garbage below a root, with the points first. ``points`` are the live
     ones, of which the newest must be published. ``pinned`` are further live manifests."""
     live = {point.sequence for point in points}
-    garbage = [
-        key
-        for path in (published_folder(root), points_folder(root))
-        for key in await _collectable(loader.store, path, max(live))
-        if (stem := Stem.parse(key)) and stem.sequence not in live
-    ]
-    garbage += await _collectable(loader.store, checkpoints_folder(root), max(live))
+    newest_sequence = max(live)
+    garbage = []
+    for path in (published_folder(root), points_folder(root)):
+        keys = await _collectable(loader.store, path, newest_sequence)
+        garbage += [key for key in keys if sequence_of(key) not in live]
+    garbage += await _collectable(loader.store, checkpoints_folder(root), newest_sequence)
+
     manifests = [(at, each.manifest) for point in points for at, each in point.partitions(root)]
-    by_path: defaultdict[str, list[tuple[PartitionFolder, ObjectRef]]] = defaultdict(list)
+    folders_by_path: dict[str, PartitionFolder] = {}
+    manifests_by_path: defaultdict[str, list[ObjectRef]] = defaultdict(list)
     for folder, manifest in (*manifests, *pinned):
-        by_path[folder.path].append((folder, manifest))
-    keys = await _collectable(loader.store, f"{root}/data", max(live))
+        folders_by_path.setdefault(folder.path, folder)
+        manifests_by_path[folder.path].append(manifest)
+    keys = await _collectable(loader.store, f"{root}/data", newest_sequence)
     for path, in_folder in groupby(keys, lambda key: key.rpartition("/")[0]):
         referenced: set[str] = set()
-        if found := by_path.get(path):
-            referenced = await referenced_names(loader, found[0][0], (ref for _, ref in found))
+        if path in folders_by_path:
+            folder = folders_by_path[path]
+            referenced = await referenced_names(loader, folder, manifests_by_path[path])
         garbage += [key for key in in_folder if _name(key) not in referenced]
     return garbage
 
 
 async def delete_all(store: ObjectStore, keys: Sequence[str]) -> None:
     """Delete objects. Points go first, so that no remaining point lacks an object."""
-    for are_points in (True, False):
-        if errors := await store.delete([key for key in keys if key.endswith(POINT) == are_points]):
+    point_keys = [key for key in keys if key.endswith(POINT)]
+    other_keys = [key for key in keys if not key.endswith(POINT)]
+    for group in (point_keys, other_keys):
+        errors = await store.delete(group)
+        if errors:
+            # A lock is raised only if nothing else has failed, because callers may ignore it.
             raise min(errors.values(), key=lambda error: error.cause is Cause.LOCKED)
 
 

@@ -1,4 +1,9 @@
-"""Compares the backups at one URL, where a restored cluster adds its own to the original's."""
+"""Compares the backups at one URL, where a restored cluster adds its own to the original's.
+
+Suppose that cluster B was restored from the backup A, and has since taken a complete point of its
+own. B's backup then *supersedes* A, and a restore from the URL uses it. If A has a later cut than
+the one that B came from, the original has kept running, so the user must choose.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -11,7 +16,7 @@ from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 
-class Summary(NamedTuple):
+class BackupCandidate(NamedTuple):
     """The facts about a backup that a choice depends on."""
 
     root: str
@@ -23,42 +28,60 @@ class Summary(NamedTuple):
     parent_root: str = ""
     parent_cut_ms: int = 0
 
-    def supersedes(self, other: "Summary") -> bool:
+    def supersedes(self, other: "BackupCandidate") -> bool:
         """Return True if this backup is complete, and continues the other one's last point."""
         follows = self.parent_root == other.root and other.cut_ms <= self.parent_cut_ms
         return follows and not self.is_incomplete
 
     def __str__(self) -> str:
-        return (
-            f"{self.root} (taken {format_timestamp(self.cut_ms)}, {format_size(self.size_bytes)} "
-            f"in {counted(self.topic_count, 'topic')}{', incomplete' * self.is_incomplete}"
-            + (f", of a cluster restored from {self.parent_root})" if self.parent_root else ")")
-        )
+        facts = [
+            f"taken {format_timestamp(self.cut_ms)}",
+            f"{format_size(self.size_bytes)} in {counted(self.topic_count, 'topic')}",
+        ]
+        if self.is_incomplete:
+            facts.append("incomplete")
+        if self.parent_root:
+            facts.append(f"of a cluster restored from {self.parent_root}")
+        return f"{self.root} ({', '.join(facts)})"
 
 
-def summarize(root: str, point: Point) -> Summary:
+def summarize(root: str, point: Point) -> BackupCandidate:
     """Summarize a point. If this release cannot read its metadata, it has no parent."""
     live = [topic for topic in point.topics if topic.deleted_ms is None]
     size_bytes = sum(backup.size_bytes for topic in live for backup in topic.partitions)
     count = sum(topic.name not in INTERNAL_TOPICS for topic in live)
     try:
-        origin, stale = decode_image(point.metadata).backups.origin, stale_partitions(point)
+        origin = decode_image(point.metadata).backups.origin
+        is_incomplete = bool(stale_partitions(point))
     except (CorruptImageError, NewerMetadataError):
-        origin, stale = None, []
-    parent = (origin.root, origin.cut_ms) if origin else ("", 0)
-    return Summary(root, point.cut_ms, size_bytes, count, bool(stale), *parent)
+        origin = None
+        is_incomplete = False
+    return BackupCandidate(
+        root=root,
+        cut_ms=point.cut_ms,
+        size_bytes=size_bytes,
+        topic_count=count,
+        is_incomplete=is_incomplete,
+        parent_root=origin.root if origin else "",
+        parent_cut_ms=origin.cut_ms if origin else 0,
+    )
 
 
-def default_choice(backups: Sequence[Summary]) -> Summary | None:
+def default_choice(backups: Sequence[BackupCandidate]) -> BackupCandidate | None:
     """Return the only backup that no other one supersedes, or None if there are several."""
     current = [old for old in backups if not any(new.supersedes(old) for new in backups)]
     return current[0] if len(current) == 1 else None
 
 
-def newer_descendant(chosen: Summary, backups: Sequence[Summary]) -> Summary | None:
+def newer_descendant(
+    chosen: BackupCandidate, backups: Sequence[BackupCandidate]
+) -> BackupCandidate | None:
     """Return the newest backup that descends from ``chosen`` and was taken after it."""
     family = {chosen.root}
-    while children := {each.root for each in backups if each.parent_root in family} - family:
+    while True:
+        children = {each.root for each in backups if each.parent_root in family}
+        if children <= family:
+            break
         family |= children
     newer = [each for each in backups if each.root in family and each.cut_ms > chosen.cut_ms]
     return max(newer, key=lambda each: each.cut_ms, default=None)
@@ -67,13 +90,16 @@ def newer_descendant(chosen: Summary, backups: Sequence[Summary]) -> Summary | N
 def stale_partitions(point: Point) -> list[str]:
     """Describe the partitions that were unavailable when a point was taken."""
     found = []
-    for topic in (topic for topic in point.topics if topic.deleted_ms is None):
+    for topic in point.topics:
+        if topic.deleted_ms is not None:
+            continue
         count = sum(len(each.partitions) for each in decode_image(topic.settings).topics.values())
         since_ms = {backup.partition: backup.stale_since_ms for backup in topic.partitions}
         for number in range(count):
+            time_ms = since_ms.get(number)
             if number not in since_ms:
                 found.append(f"{topic.name}:{number} has never been copied")
-            elif time_ms := since_ms[number]:
+            elif time_ms:
                 found.append(
                     f"{topic.name}:{number} was last copied at {format_timestamp(time_ms)}"
                 )

@@ -67,8 +67,9 @@ class BackupLoader:
         """Yield the entries that overlap a range of offsets, in order. ``where`` filters both
         entries and pages, and a page that it rejects is not downloaded."""
         end = manifest.end_offset if end_offset is None else end_offset
-        spans = between(manifest.spans, start_offset, end)
-        for span in (each for each in spans if where is None or where(each)):
+        for span in between(manifest.spans, start_offset, end):
+            if where is not None and not where(span):
+                continue
             entries = await self.page(folder, span) if isinstance(span, PageRef) else [span]
             for entry in between(entries, start_offset, end):
                 if where is None or where(entry):
@@ -90,7 +91,8 @@ class BackupLoader:
 
     async def content(self, folder: PartitionFolder, ref: ObjectRef) -> AsyncIterator[bytes]:
         """Yield a large object in parts. Its checksum is verified after the last part."""
-        key, crc32c = folder.key(ref.name), 0
+        key = folder.key(ref.name)
+        crc32c = 0
         for position in range(0, ref.size_bytes, _DOWNLOAD_BYTES):
             length = min(_DOWNLOAD_BYTES, ref.size_bytes - position)
             data = bytes(await self.store.get_range(key, position, length))
@@ -113,6 +115,7 @@ class BackupLoader:
     ) -> Snapshot:
         """Return the producer state from which the batches from an offset on can be replayed."""
         snapshot = decode_snapshot(manifest.producers) if manifest.producers else Snapshot()
-        if entry := await self.entry_at(folder, manifest, offset):
+        entry = await self.entry_at(folder, manifest, offset)
+        if entry is not None:
             snapshot.aborted = AbortedIndex(await self.aborted(folder, entry))
         return snapshot.before(offset)

@@ -23,7 +23,9 @@ async def orphaned_sequences(store: ObjectStore, root: str) -> set[int]:
     unfinished = await _sequences(store, tickets_folder(root))
     newest = max(await _sequences(store, published_folder(root)), default=0)
     orphaned = {sequence for sequence in written - unfinished if sequence > newest}
-    return set() if orphaned and await is_continuous(store, root) else orphaned
+    if orphaned and await is_continuous(store, root):
+        return set()
+    return orphaned
 
 
 async def is_continuous(store: ObjectStore, root: str) -> bool:

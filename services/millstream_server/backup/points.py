@@ -1,4 +1,9 @@
-"""Writes and finds backup points. The functions raise StoreError."""
+"""Writes and finds backup points. The functions raise StoreError.
+
+A point is stored twice. ``write_point`` puts it into ``backups/points``, where the metadata can
+refer to it. ``publish_point`` then copies the committed point to ``backups/published``. A restore
+has no metadata yet, so it lists that folder and takes the last name.
+"""
 
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -80,7 +85,8 @@ async def newest_point(store: ObjectStore, root: str) -> Point | None:
         try:
             return await read_published(store, root, names[-1])
         except MissingObjectError:  # A newer point may have replaced it since the listing.
-            listed, names = names, await published_names(store, root)
+            listed = names
+            names = await published_names(store, root)
             if names == listed:
                 raise
     return None
@@ -93,18 +99,22 @@ async def find_backup(
     a root, or either half of one. ``warn`` is called if a backup is skipped, or if the chosen one
     is superseded. Raises NoSingleBackupError."""
     roots = await _roots(store)
-    chosen = await backups_at(store, [at for at in roots if choice in ("", at, *at.split("/"))])
-    if not (found := chosen or await backups_at(store, roots)):
+    chosen_roots = [root for root in roots if choice in ("", root, *root.split("/"))]
+    chosen = await backups_at(store, chosen_roots)
+    found = chosen or await backups_at(store, roots)
+    if not found:
         raise NoSingleBackupError(await _explain_absence(store, roots))
-    summaries = [summarize(*each) for each in found]
-    if not chosen or (best := default_choice(summaries)) is None:
+    summaries = [summarize(each.root, each.point) for each in found]
+    best = default_choice(summaries) if chosen else None
+    if best is None:
         problem = "several backups" if chosen else f"no backup {choice}"
         choices = ", ".join(map(str, summaries))
         raise NoSingleBackupError(f"{store.url} has {problem}; choose with --backup: {choices}")
     if len(chosen) > 1:
         warn(f"{store.url} has several backups; using the newest, {best}; --backup chooses another")
     others = await other_backups(store, best.root) if choice else []
-    if newer := newer_descendant(best, [summarize(*each) for each in others]):
+    newer = newer_descendant(best, [summarize(each.root, each.point) for each in others])
+    if newer is not None:
         warn(
             f"the backup {best.root} is SUPERSEDED: it lacks later records, and may have erased "
             f"records and revoked credentials; for the newest state, set --backup to {newer}"
@@ -154,6 +164,9 @@ async def _explain_absence(store: ObjectStore, roots: list[str]) -> str:
 
 async def backups_at(store: ObjectStore, roots: Iterable[str]) -> list[FoundBackup]:
     """Return the backups at those roots that have a published point."""
-    return [
-        FoundBackup(root, point) for root in roots if (point := await newest_point(store, root))
-    ]
+    found = []
+    for root in roots:
+        point = await newest_point(store, root)
+        if point is not None:
+            found.append(FoundBackup(root, point))
+    return found

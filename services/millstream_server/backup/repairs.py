@@ -8,11 +8,12 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.format.manifest import Gap
+from millstream_server.backup.format.manifest import Gap, offsets_of
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.garbage import referenced_names
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.verification import Problem
+from millstream_server.erasure.offset_ranges import OffsetRange, uncovered
 
 
 class Repairs(Struct):
@@ -29,9 +30,11 @@ async def repairs_in(
     loader: BackupLoader, root: str, point: Point, problems: Sequence[Problem]
 ) -> Repairs:
     """Compare a point with the problems of an earlier one. Raises StoreError."""
-    repairs, backups = Repairs(), dict(point.partitions(root))
+    repairs = Repairs()
+    backups = dict(point.partitions(root))
     for folder, group in groupby(problems, attrgetter("folder")):
-        if (backup := backups.get(folder)) is None:
+        backup = backups.get(folder)
+        if backup is None:
             repairs.lost += group
             continue
         try:
@@ -44,19 +47,21 @@ async def repairs_in(
         for problem in group:
             if problem.name in names:
                 repairs.remaining.append(problem)
-            elif absent := await _absent(loader, backup, problem):
+                continue
+            absent = await _absent(loader, backup, problem)
+            if absent:
                 repairs.lost += (replace(problem, offsets=offsets) for offsets in absent)
             else:
                 repairs.repaired.append(problem)
     return repairs
 
 
-async def _absent(loader: BackupLoader, backup: PartitionBackup, problem: Problem) -> list[range]:
-    start, end = problem.offsets.start, problem.offsets.stop
+async def _absent(
+    loader: BackupLoader, backup: PartitionBackup, problem: Problem
+) -> list[OffsetRange]:
+    """Return the offsets of a problem for which a manifest has no records."""
+    offsets = problem.offsets
     manifest = await loader.manifest(problem.folder, backup.manifest)
-    absent = []
-    async for entry in loader.entries(problem.folder, manifest, start, end):
-        if not isinstance(entry, Gap):
-            absent.append(range(start, entry.base_offset))
-            start = entry.end_offset
-    return list(filter(None, [*absent, range(start, end)]))
+    entries = loader.entries(problem.folder, manifest, offsets.start, offsets.stop)
+    present = [offsets_of(entry) async for entry in entries if not isinstance(entry, Gap)]
+    return uncovered(offsets, present)

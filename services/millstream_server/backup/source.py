@@ -8,6 +8,7 @@ from msgspec import Struct
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
 from millstream_server.archive.store.interface import ObjectStore
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochStart
 
@@ -51,10 +52,10 @@ class LogSource(Protocol):
     async def aborted(self, start_offset: int, end_offset: int) -> Sequence[AbortedTransaction]:
         """Return the aborted transactions that overlap a range of offsets."""
 
-    async def sealed(self, start_offset: int, end_offset: int) -> Sequence[range]:
+    async def sealed(self, start_offset: int, end_offset: int) -> Sequence[OffsetRange]:
         """Return the offsets of the sealed segments within a range, ascending."""
 
     async def copy_sealed(
-        self, offsets: range, store: ObjectStore, folder: PartitionFolder, stem: Stem
+        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: Stem
     ) -> ArchivedSegment | None:
         """Upload a sealed segment's files as they are. Return None if it has been replaced."""

@@ -1,4 +1,9 @@
-"""Reads every object of a backup point, and checks it against its reference."""
+"""Reads every object of a backup point, and checks it against its reference.
+
+Verification also looks for a backup in which version 0.4.0 has mixed two clusters. Its sign is a
+*seam*: an append time that decreases between two chunks of one leader epoch. A mixture whose times
+increase, or whose chunks were merged, cannot be recognized.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -16,6 +21,7 @@ from millstream_server.backup.format.chunks import verify_batches
 from millstream_server.backup.format.manifest import Chunk, Entry, offsets_of
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.loader import BackupLoader, Offload
+from millstream_server.erasure.offset_ranges import OffsetRange
 
 _CONCURRENT_ENTRIES = 8
 
@@ -25,7 +31,7 @@ class Problem(Struct, frozen=True):
 
     folder: PartitionFolder
     name: str
-    offsets: range
+    offsets: OffsetRange
     message: str
 
     @property
@@ -34,7 +40,8 @@ class Problem(Struct, frozen=True):
         return self.folder.key(self.name)
 
     def __str__(self) -> str:
-        first, last = self.offsets.start, max(self.offsets.start, self.offsets.stop - 1)
+        first = self.offsets.start
+        last = max(first, self.offsets.stop - 1)
         partition = f"{self.folder.topic}:{self.folder.partition}"
         return f"{partition}, offsets {first} to {last}: {self.message}"
 
@@ -84,6 +91,8 @@ async def verify(
 
 
 class _Verifier:
+    """Collects the problems of one point."""
+
     def __init__(
         self,
         loader: BackupLoader,
@@ -116,7 +125,9 @@ class _Verifier:
         """Check a manifest and its pages, and yield the entries of those that are intact."""
         self.result.partition_count += 1
         spans: list[PageRef | Entry] = []
-        with self._checking(folder, backup.manifest, range(backup.start_offset, backup.end_offset)):
+        with self._checking(
+            folder, backup.manifest, OffsetRange(backup.start_offset, backup.end_offset)
+        ):
             await self._check_size(folder, backup.manifest)
             spans = (await self._loader.manifest(folder, backup.manifest)).spans
         for span in spans:
@@ -159,7 +170,9 @@ class _Verifier:
         self._last_batches[folder, chunk.end_offset] = headers[-1]
 
     @contextmanager
-    def _checking(self, folder: PartitionFolder, ref: ObjectRef, offsets: range) -> Iterator[None]:
+    def _checking(
+        self, folder: PartitionFolder, ref: ObjectRef, offsets: OffsetRange
+    ) -> Iterator[None]:
         result = self.result
         try:
             with decoding(self._loader.store, folder.key(ref.name)):

@@ -2,6 +2,10 @@
 
 An offset alone is not enough: an uncommitted record can be truncated, after which a later leader
 gives its offset to another record.
+
+For example, ``ErasedRun(10, 12, leader_epoch=3)`` erases the offsets 10 and 11 from a batch of
+epoch 3, and nothing from a batch of epoch 4. The epochs of deleted offsets that no scan has seen
+are unknown, so an *unscanned* run applies to its epoch and to all earlier ones.
 """
 
 from bisect import bisect_right
@@ -32,27 +36,32 @@ class ErasedRun(NamedTuple):
     start: int
     end: int
     leader_epoch: int
+    # True if the run also applies to all earlier epochs.
+    is_unscanned: bool = False
 
     @classmethod
     def through_epoch(cls, start: int, end: int, last_epoch: int) -> "ErasedRun":
-        """Return a run for an epoch and all earlier ones. Its ``leader_epoch`` is negative."""
-        return cls(start, end, ~last_epoch)
+        """Return an unscanned run, for an epoch and all earlier ones."""
+        return cls(start, end, last_epoch, is_unscanned=True)
 
 
 class ErasedOffsets:
     """An immutable set of records of one partition."""
 
     def __init__(self, runs: Iterable[ErasedRun] = ()) -> None:
-        self._by_epoch: dict[int, list[ErasedRun]] = {}
+        # Both have sorted, disjoint runs by leader epoch.
+        self._scanned: dict[int, list[ErasedRun]] = {}
+        self._unscanned: dict[int, list[ErasedRun]] = {}
         for run in sorted(runs):
-            merged = self._by_epoch.setdefault(run.leader_epoch, [])
+            by_epoch = self._unscanned if run.is_unscanned else self._scanned
+            merged = by_epoch.setdefault(run.leader_epoch, [])
             if merged and run.start <= merged[-1].end:
                 merged[-1] = merged[-1]._replace(end=max(run.end, merged[-1].end))
             else:
                 merged.append(run)
-        self._last_epochs = [~epoch for epoch in self._by_epoch if epoch < 0]
-        #: In offset order. Only runs of different epochs can overlap.
-        self.runs = tuple(sorted(run for merged in self._by_epoch.values() for run in merged))
+        self._groups = [*self._scanned.values(), *self._unscanned.values()]
+        #: In offset order. Only runs of different epochs, or an unscanned and another, can overlap.
+        self.runs = tuple(sorted(run for group in self._groups for run in group))
         self.count = sum(run.end - run.start for run in self.runs)
 
     @classmethod
@@ -74,26 +83,30 @@ class ErasedOffsets:
 
     def overlaps(self, start: int, end: int) -> bool:
         """Return True if an offset from ``start`` to before ``end`` is erased in any epoch."""
-        return any(_overlapping(runs, start, end) for runs in self._by_epoch.values())
+        return any(_overlapping(group, start, end) for group in self._groups)
 
     def overlapping(self, start: int, end: int) -> "ErasedOffsets":
         """Return the runs that have an offset from ``start`` to before ``end``."""
         return ErasedOffsets(
-            run for runs in self._by_epoch.values() for run in _overlapping(runs, start, end)
+            run for group in self._groups for run in _overlapping(group, start, end)
         )
 
     def within(self, start: int, end: int, leader_epoch: int) -> list[int]:
         """Return the erased offsets of a batch that covers ``start`` to before ``end``."""
+        groups = [self._scanned.get(leader_epoch, [])]
+        for last_epoch, group in self._unscanned.items():
+            if leader_epoch <= last_epoch:
+                groups.append(group)
         offsets: set[int] = set()
-        for epoch in (leader_epoch, *(~last for last in self._last_epochs if leader_epoch <= last)):
-            for run in _overlapping(self._by_epoch.get(epoch, []), start, end):
+        for group in groups:
+            for run in _overlapping(group, start, end):
                 offsets.update(range(max(run.start, start), min(run.end, end)))
         return sorted(offsets)
 
     def has_unscanned(self, start: int, end: int) -> bool:
-        """Return True if a run of ``through_epoch`` overlaps ``start`` to before ``end``."""
-        runs = (self._by_epoch[~last] for last in self._last_epochs)
-        return start < end and any(_overlapping(each, start, end) for each in runs)
+        """Return True if an unscanned run overlaps ``start`` to before ``end``."""
+        groups = self._unscanned.values()
+        return start < end and any(_overlapping(group, start, end) for group in groups)
 
 
 def _overlapping(runs: list[ErasedRun], start: int, end: int) -> list[ErasedRun]:

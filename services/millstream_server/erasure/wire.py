@@ -1,4 +1,8 @@
-"""Converts erased records to and from the messages in which they are stored and sent."""
+"""Converts erased records to and from the messages in which they are stored and sent.
+
+A message has a list of ``lengths`` for each partition and leader epoch. From offset 0 on, they
+alternate between kept and erased records, so ``[10, 2, 5, 1]`` erases the offsets 10, 11 and 17.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -10,14 +14,16 @@ from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, Erasure,
 
 
 def encode_records(partitions: Mapping[PartitionId, ErasedOffsets]) -> pb.ErasedRecords:
-    """Return the message for the erased records of some partitions."""
+    """Return the message for the matching records of some partitions. No run may be unscanned."""
     records = pb.ErasedRecords()
     for (topic_id, partition), erased in partitions.items():
         by_epoch: defaultdict[int, list[int]] = defaultdict(list)
         ends: dict[int, int] = {}
-        for start, end, epoch in erased.runs:
-            by_epoch[epoch] += start - ends.get(epoch, 0), end - start
-            ends[epoch] = end
+        for run in erased.runs:
+            assert not run.is_unscanned
+            kept_count = run.start - ends.get(run.leader_epoch, 0)
+            by_epoch[run.leader_epoch] += (kept_count, run.end - run.start)
+            ends[run.leader_epoch] = run.end
         for epoch, lengths in by_epoch.items():
             records.runs.add(
                 topic_id=topic_id, partition=partition, leader_epoch=epoch, lengths=lengths
@@ -29,9 +35,11 @@ def decode_erasure(number: int, records: pb.ErasedRecords) -> Erasure:
     """Return the erasure that has the records of a message."""
     partitions: defaultdict[PartitionId, list[ErasedRun]] = defaultdict(list)
     for runs in records.runs:
-        bounds, epoch = accumulate(runs.lengths), runs.leader_epoch
+        epoch = runs.leader_epoch
+        bounds = list(accumulate(runs.lengths))
         partitions[runs.topic_id, runs.partition] += (
-            ErasedRun(start, end, epoch) for start, end in zip(bounds, bounds, strict=True)
+            ErasedRun(start, end, epoch)
+            for start, end in zip(bounds[::2], bounds[1::2], strict=True)
         )
     for each in records.unscanned:
         run = ErasedRun.through_epoch(each.start_offset, each.end_offset, each.last_epoch)

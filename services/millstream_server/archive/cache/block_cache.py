@@ -34,7 +34,8 @@ _DOWNLOADS_MAX = 64
 _EXTENT_BYTES_MIN = 16 * 1024
 # Rows never evict indexes that take less than this share of the cache.
 _INDEX_PERCENT = 75
-_POSITION, _END = attrgetter("position"), attrgetter("end")
+_POSITION = attrgetter("position")
+_END = attrgetter("end")
 
 
 class RangeSource(Protocol):
@@ -46,7 +47,7 @@ class RangeSource(Protocol):
         """Return exactly this range of an object."""
 
 
-class _Entry(Struct, eq=False):
+class _CacheEntry(Struct, eq=False):
     """A range that is cached or being downloaded."""
 
     url: str
@@ -65,6 +66,18 @@ class _Entry(Struct, eq=False):
         return max(_EXTENT_BYTES_MIN, self.end - self.position)
 
 
+class _EvictionQueue:
+    """The entries of one kind that are on the disk, least recently used first."""
+
+    def __init__(self) -> None:
+        self.entries: OrderedDict[_CacheEntry, None] = OrderedDict()
+        # This includes the entries that are still being written.
+        self.size_bytes = 0
+
+    def first_unpinned(self) -> _CacheEntry | None:
+        return next((entry for entry in self.entries if not entry.pins), None)
+
+
 class BlockCache:
     """The downloaded ranges of one broker. The least recently used rows are evicted first."""
 
@@ -72,11 +85,10 @@ class BlockCache:
         """``limit_bytes`` returns the current limit, which may depend on the free disk space."""
         self._folder = folder
         self._limit_bytes = limit_bytes
-        self._by_file: dict[tuple[str, RemoteFile], list[_Entry]] = {}
-        # The entries on the disk in the order of eviction, and their size, by ``is_index``.
-        self._stored: tuple[OrderedDict[_Entry, None], ...] = (OrderedDict(), OrderedDict())
-        self._sizes = [0, 0]
-        self._downloads: dict[_Entry, asyncio.Task[None]] = {}
+        self._by_file: dict[tuple[str, RemoteFile], list[_CacheEntry]] = {}
+        self._rows = _EvictionQueue()
+        self._indexes = _EvictionQueue()
+        self._downloads: dict[_CacheEntry, asyncio.Task[None]] = {}
         self._slots = asyncio.Semaphore(_DOWNLOADS_MAX)
         # The bytes that were requested and needed no download, and the downloaded bytes.
         self.hit_bytes = 0
@@ -85,7 +97,7 @@ class BlockCache:
     @property
     def size_bytes(self) -> int:
         """The disk space that the cache takes."""
-        return sum(self._sizes)
+        return self._rows.size_bytes + self._indexes.size_bytes
 
     def lease(self, store: RangeSource) -> "Lease":
         """Begin to read from a store."""
@@ -97,9 +109,10 @@ class BlockCache:
 
     def forget(self, key_prefix: str) -> None:
         """Remove all ranges of some objects, even those that are pinned or being downloaded."""
-        for place in [place for place in self._by_file if place[1].key.startswith(key_prefix)]:
-            for entry in self._by_file[place][::-1]:
-                self.drop(entry)
+        for (_, file), entries in list(self._by_file.items()):
+            if file.key.startswith(key_prefix):
+                for entry in entries[::-1]:
+                    self.drop(entry)
 
     def shrink(self) -> None:
         """Evict ranges if the limit has fallen."""
@@ -113,38 +126,40 @@ class BlockCache:
 
     # For leases
 
-    def entries(self, url: str, file: RemoteFile) -> list[_Entry]:
+    def entries(self, url: str, file: RemoteFile) -> list[_CacheEntry]:
         """Return the entries of a file, in order."""
         return self._by_file.get((url, file), [])
 
-    def overlapping(self, url: str, file: RemoteFile, bounds: Bounds) -> list[_Entry]:
+    def overlapping(self, url: str, file: RemoteFile, bounds: Bounds) -> list[_CacheEntry]:
         """Return the entries that overlap a range, in order."""
         entries = self.entries(url, file)
-        first = bisect_right(entries, bounds[0], key=_END)
-        return entries[first : bisect_left(entries, bounds[1], key=_POSITION)]
+        start, end = bounds
+        first = bisect_right(entries, start, key=_END)
+        return entries[first : bisect_left(entries, end, key=_POSITION)]
 
-    def download(self, store: RangeSource, entry: _Entry, *, may_store: bool) -> None:
+    def download(self, store: RangeSource, entry: _CacheEntry, *, may_store: bool) -> None:
         """Begin to download a range that overlaps no other entry."""
         insort(self._by_file.setdefault((entry.url, entry.file), []), entry, key=_POSITION)
         work = self._download(store, entry, may_store)
         self._downloads[entry] = asyncio.create_task(work, name="archive-download")
 
-    async def wait_for(self, entry: _Entry) -> None:
+    async def wait_for(self, entry: _CacheEntry) -> None:
         """Wait for the download of a pinned entry, and raise its error."""
         if entry in self._downloads:
             await asyncio.shield(self._downloads[entry])
         if entry.error is not None:
             raise entry.error
 
-    def unpin(self, entry: _Entry) -> None:
+    def unpin(self, entry: _CacheEntry) -> None:
         """End one use of an entry."""
         entry.pins -= 1
-        if entry in (stored := self._stored[entry.is_index]):
-            stored.move_to_end(entry)
+        queue = self._indexes if entry.is_index else self._rows
+        if entry in queue.entries:
+            queue.entries.move_to_end(entry)
         elif not entry.pins and entry not in self._downloads:
             self.drop(entry)
 
-    def drop(self, entry: _Entry) -> None:
+    def drop(self, entry: _CacheEntry) -> None:
         """Remove an entry and its file."""
         if entry.is_listed:
             entry.is_listed = False
@@ -152,18 +167,19 @@ class BlockCache:
             del entries[bisect_left(entries, entry.position, key=_POSITION)]
             if not entries:
                 del self._by_file[entry.url, entry.file]
-        if entry.extent is not None and entry in self._stored[entry.is_index]:
-            del self._stored[entry.is_index][entry]
-            self._sizes[entry.is_index] -= entry.disk_bytes
+        queue = self._indexes if entry.is_index else self._rows
+        if entry.extent is not None and entry in queue.entries:
+            del queue.entries[entry]
+            queue.size_bytes -= entry.disk_bytes
             self._folder.remove(entry.extent)
 
-    async def _download(self, store: RangeSource, entry: _Entry, may_store: bool) -> None:
-        file, length = entry.file, entry.end - entry.position
+    async def _download(self, store: RangeSource, entry: _CacheEntry, may_store: bool) -> None:
+        length = entry.end - entry.position
         try:
             async with self._slots:
                 if not entry.pins:  # All readers have left while it waited for a slot.
                     return
-                data = await store.get_range(file.key, entry.position, length)
+                data = await store.get_range(entry.file.key, entry.position, length)
                 self.miss_bytes += length
                 if may_store and self._free(entry.disk_bytes, for_index=entry.is_index):
                     await self._store(entry, data)
@@ -176,22 +192,22 @@ class BlockCache:
             if entry.extent is None or not entry.is_listed:
                 self.drop(entry)
 
-    async def _store(self, entry: _Entry, data: memoryview) -> None:
-        self._sizes[entry.is_index] += entry.disk_bytes
+    async def _store(self, entry: _CacheEntry, data: memoryview) -> None:
+        queue = self._indexes if entry.is_index else self._rows
+        queue.size_bytes += entry.disk_bytes
         with suppress(OSError):  # The logs report a full or failed disk.
             entry.extent = await self._folder.write(entry.position, data)
-            self._stored[entry.is_index][entry] = None
+            queue.entries[entry] = None
         if entry.extent is None:
-            self._sizes[entry.is_index] -= entry.disk_bytes
+            queue.size_bytes -= entry.disk_bytes
 
     def _free(self, size_bytes: int, *, for_index: bool) -> bool:
         """Evict entries until there is space for another. Return False if that is impossible."""
         limit_bytes = self._limit_bytes()
         while size_bytes <= limit_bytes < self.size_bytes + size_bytes:
-            rows, index = (
-                next((entry for entry in stored if not entry.pins), None) for stored in self._stored
-            )
-            if 100 * self._sizes[True] > _INDEX_PERCENT * limit_bytes:
+            rows = self._rows.first_unpinned()
+            index = self._indexes.first_unpinned()
+            if 100 * self._indexes.size_bytes > _INDEX_PERCENT * limit_bytes:
                 evicted = index or rows
             else:
                 evicted = rows or (index if for_index else None)
@@ -207,9 +223,9 @@ class Lease:
     def __init__(self, cache: BlockCache, store: RangeSource) -> None:
         self._cache = cache
         self._store = store
-        self._loaded: dict[_Entry, None] = {}
+        self._loaded: dict[_CacheEntry, None] = {}
         # The job may use these too. They are released before a download, which needs the space.
-        self._viewed: dict[_Entry, None] = {}
+        self._viewed: dict[_CacheEntry, None] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -234,36 +250,39 @@ class Lease:
     async def load(self, wanted: Iterable[Missing]) -> None:
         """Pin ranges, and wait until they are downloaded. Raises the errors of the store."""
         self._release(self._viewed)
-        for entry in [entry for missing in wanted for entry in self._begin(missing)]:
+        entries = [entry for missing in wanted for entry in self._begin(missing)]
+        for entry in entries:
             await self._cache.wait_for(entry)
 
-    def _begin(self, missing: Missing) -> list[_Entry]:
+    def _begin(self, missing: Missing) -> list[_CacheEntry]:
         """Pin ranges, and begin their downloads."""
-        cache, url, file = self._cache, self._store.url, missing.file
+        cache = self._cache
+        url = self._store.url
+        file = missing.file
         if missing.unreadable:
             for entry in tuple(cache.entries(url, file)):
                 if entry.extent is not None and entry.extent.path in missing.unreadable:
                     cache.drop(entry)
-        entries: list[_Entry] = []
+        entries: list[_CacheEntry] = []
         for start, end in coalesced(missing.ranges, file.size_bytes):
             present = cache.overlapping(url, file, (start, end))
             entries += present
             bounds = [(max(start, entry.position), min(end, entry.end)) for entry in present]
             cache.hit_bytes += sum(last - first for first, last in bounds)
             for first, last in requests_for((start, end), bounds):
-                entries.append(_Entry(url, file, first, last, missing.is_index))
+                entries.append(_CacheEntry(url, file, first, last, missing.is_index))
                 cache.download(self._store, entries[-1], may_store=not missing.unreadable)
         for entry in entries:
             _pin(entry, self._loaded)
         return entries
 
-    def _release(self, pinned: dict[_Entry, None]) -> None:
+    def _release(self, pinned: dict[_CacheEntry, None]) -> None:
         for entry in pinned:
             self._cache.unpin(entry)
         pinned.clear()
 
 
-def _pin(entry: _Entry, pinned: dict[_Entry, None]) -> None:
+def _pin(entry: _CacheEntry, pinned: dict[_CacheEntry, None]) -> None:
     if entry not in pinned:
         pinned[entry] = None
         entry.pins += 1

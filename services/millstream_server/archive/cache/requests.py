@@ -10,7 +10,7 @@ _GAP_BYTES_MAX = 16 * 1024
 # A longer range is downloaded in concurrent pieces.
 _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 
-# A position and an end.
+# Byte positions in a file: the start, and the exclusive end.
 Bounds = tuple[int, int]
 
 
@@ -22,10 +22,12 @@ def coalesced(ranges: Iterable[Range], size_bytes: int) -> list[Bounds]:
             continue
         start = max(0, position - position % BLOCK_BYTES)
         end = min(size_bytes, -(-(position + length) // BLOCK_BYTES) * BLOCK_BYTES)
-        if merged and start - merged[-1][1] <= _GAP_BYTES_MAX:
-            merged[-1] = merged[-1][0], max(end, merged[-1][1])
-        else:
-            merged.append((start, end))
+        if merged:
+            previous_start, previous_end = merged[-1]
+            if start - previous_end <= _GAP_BYTES_MAX:
+                merged[-1] = (previous_start, max(end, previous_end))
+                continue
+        merged.append((start, end))
     return merged
 
 

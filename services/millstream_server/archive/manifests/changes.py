@@ -2,6 +2,14 @@
 
 A change reads and rewrites only the pages at its edges. Pages that it removes as a whole are
 superseded by reference, so dropping a year of segments costs little more than dropping one.
+
+Suppose that a head has the pages 0-999 and 1000-1999, and lists the segment 2000-2099 itself. A
+change with ``start_offset=1500`` drops the first page without reading it. It opens the second one,
+and writes its segments from 1500 on as a new page. The new head lists all that was dropped, and the
+old head, as superseded.
+
+This module does no I/O. ``revise`` raises PageNeededError for a page that it must open, and the
+caller downloads the page and calls it again.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -16,7 +24,7 @@ from millstream_server.archive.manifests.format import (
     Page,
     PageRef,
     Span,
-    Superseded,
+    SupersededObjects,
     encode,
     page_ref,
     pointer_to,
@@ -37,7 +45,7 @@ class Change(Struct, frozen=True, kw_only=True):
     # Each is appended, or replaces the segments that it covers. Only at ``start_offset`` may a
     # segment begin inside another one.
     segments: tuple[ArchivedSegment, ...] = ()
-    # The ``Superseded.sequence`` of objects that have been deleted.
+    # The ``SupersededObjects.sequence`` of objects that have been deleted.
     forgotten: frozenset[int] = frozenset()
 
 
@@ -48,7 +56,7 @@ class Limits(Struct, frozen=True):
     page_segments: int = 1024
 
 
-class Revision(Struct, frozen=True):
+class ManifestRevision(Struct, frozen=True):
     """A manifest that can be committed once its new objects are stored."""
 
     head: Head
@@ -73,10 +81,10 @@ def revise(
     stem: Stem,
     now_ms: int,
     limits: Limits,
-) -> Revision:
+) -> ManifestRevision:
     """Return the successor of ``head``, named by ``stem``. Raises PageNeededError, and ValueError
     if the change would leave a gap or replace only a part of a segment."""
-    draft = _Draft(folder, head, pages, stem, limits)
+    draft = _HeadDraft(folder, head, pages, stem, limits)
     draft.drop_below(change.start_offset)
     if change.end_offset is not None:
         draft.drop_above(change.end_offset)
@@ -85,7 +93,7 @@ def revise(
     return draft.finish(change.forgotten, now_ms)
 
 
-class _Draft:
+class _HeadDraft:
     """A manifest during a change. *Opening* a page replaces it with its segments."""
 
     def __init__(
@@ -114,7 +122,8 @@ class _Draft:
         self._empty_offset = min(self._empty_offset, offset)
 
     def put(self, segment: ArchivedSegment, start_offset: int) -> None:
-        base, end = segment.base_offset, segment.end_offset
+        base = segment.base_offset
+        end = segment.end_offset
         if base >= end:
             raise ValueError(f"the segment at offset {base} is empty")
         self._open_around(base)
@@ -131,9 +140,10 @@ class _Draft:
                 )
             if isinstance(old, ArchivedSegment) and set(old.names) & set(segment.names):
                 raise ValueError(f"the segment at offset {base} would supersede its own objects")
-        self._spans.insert(sum(span.end_offset <= base for span in self._spans), segment)
+        position = sum(span.end_offset <= base for span in self._spans)
+        self._spans.insert(position, segment)
 
-    def finish(self, forgotten: frozenset[int], now_ms: int) -> Revision:
+    def finish(self, forgotten: frozenset[int], now_ms: int) -> ManifestRevision:
         for left, right in pairwise(self._spans):
             if left.end_offset != right.base_offset:
                 raise ValueError(f"offsets {left.end_offset} to {right.base_offset} are missing")
@@ -153,8 +163,9 @@ class _Draft:
             segments=newest,
             superseded=self._superseded(forgotten, now_ms),
         )
-        data = self._objects[head.name] = encode(head)
-        return Revision(head, pointer_to(head, data), self._objects)
+        data = encode(head)
+        self._objects[head.name] = data
+        return ManifestRevision(head, pointer_to(head, data), self._objects)
 
     def _remove(self, matches: Callable[[Span], bool]) -> list[PageRef | ArchivedSegment]:
         removed = [span for span in self._spans if matches(span)]
@@ -177,18 +188,24 @@ class _Draft:
 
     def _take_newest(self) -> tuple[ArchivedSegment, ...]:
         """Remove and return the segments that the head lists itself."""
-        spans, limits = self._spans, self._limits
-        if spans and isinstance(last := spans[-1], PageRef):
-            self._open(last)
+        spans = self._spans
+        limits = self._limits
+        if spans and isinstance(spans[-1], PageRef):
+            self._open(spans[-1])
         newest: list[ArchivedSegment] = []
-        while spans and isinstance(last := spans[-1], ArchivedSegment):
-            newest.insert(0, last)
+        last_page = None
+        while spans:
+            span = spans[-1]
+            if isinstance(span, PageRef):
+                last_page = span
+                break
+            newest.insert(0, span)
             spans.pop()
         if len(newest) <= limits.head_segments:
             return tuple(newest)
         # Filling the last page keeps the pages few. The newest segments stay, for merges.
-        if isinstance(last, PageRef) and last.segment_count < limits.page_segments:
-            self._open(last)
+        if last_page is not None and last_page.segment_count < limits.page_segments:
+            self._open(last_page)
         kept = max(1, limits.head_segments // 4)
         spans += newest[:-kept]
         return tuple(newest[-kept:])
@@ -207,24 +224,27 @@ class _Draft:
         return tuple(sorted(pages, key=lambda page: page.base_offset))
 
     def _write_page(self, segments: Sequence[ArchivedSegment]) -> PageRef:
-        folder, name = self._folder, f"{self._stem}.{len(self._objects)}{PAGE}"
+        folder = self._folder
+        name = f"{self._stem}.{len(self._objects)}{PAGE}"
         page = Page(
             topic_id=folder.topic_id.hex(), partition=folder.partition, segments=tuple(segments)
         )
-        data = self._objects[name] = encode(page)
+        data = encode(page)
+        self._objects[name] = data
         return page_ref(name, page, data)
 
-    def _superseded(self, forgotten: frozenset[int], now_ms: int) -> tuple[Superseded, ...]:
+    def _superseded(self, forgotten: frozenset[int], now_ms: int) -> tuple[SupersededObjects, ...]:
         if not self._old_names and not self._removed:
             return ()
         removed: Sequence[PageRef | ArchivedSegment] = self._removed
         if len(removed) > self._limits.head_segments:
             removed = self._as_pages(removed)
         segments = [span for span in removed if isinstance(span, ArchivedSegment)]
-        latest = Superseded(
+        latest = SupersededObjects(
             self._stem.sequence,
             now_ms,
             (*self._old_names, *(name for segment in segments for name in segment.names)),
             tuple(span for span in removed if isinstance(span, PageRef)),
         )
-        return *(group for group in self._earlier if group.sequence not in forgotten), latest
+        earlier = [group for group in self._earlier if group.sequence not in forgotten]
+        return (*earlier, latest)

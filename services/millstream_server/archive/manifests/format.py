@@ -57,6 +57,7 @@ def ref_of(stored: StoredObject) -> ObjectRef:
 class Span(Struct, frozen=True, kw_only=True, gc=False):
     """The totals of one or more consecutive segments."""
 
+    # The first offset, and the one after the last.
     base_offset: int
     end_offset: int
     # The size of the segments' objects, and of their records as uncompressed batches.
@@ -103,7 +104,7 @@ class PageRef(Span, frozen=True, kw_only=True):
     segment_count: int
 
 
-class Superseded(Struct, frozen=True):
+class SupersededObjects(Struct, frozen=True):
     """The objects that one commit removed from the manifest."""
 
     sequence: int
@@ -142,7 +143,7 @@ class Head(Document, frozen=True, kw_only=True):
     pages: tuple[PageRef, ...]
     # Empty only if there are no pages either.
     segments: tuple[ArchivedSegment, ...]
-    superseded: tuple[Superseded, ...]
+    superseded: tuple[SupersededObjects, ...]
 
     @property
     def spans(self) -> tuple[PageRef | ArchivedSegment, ...]:
@@ -150,7 +151,7 @@ class Head(Document, frozen=True, kw_only=True):
         return *self.pages, *self.segments
 
 
-class _Aborted(Document, frozen=True, kw_only=True):
+class _AbortedDocument(Document, frozen=True, kw_only=True):
     transactions: tuple[AbortedTransaction, ...]
 
 
@@ -165,11 +166,17 @@ def encode(document: Document) -> bytes:
 def decode_head(data: bytes) -> Head:
     """Parse a head. Raises CorruptManifestError and NewerFormatError."""
     head = decode(data, Head)
-    spans = head.spans
-    starts = [*(span.base_offset for span in spans), head.end_offset]
-    if starts != [head.start_offset, *(span.end_offset for span in spans)]:
+    if not covers_exactly(head.spans, head.start_offset, head.end_offset):
         raise CorruptManifestError("its segments do not cover its offsets")
     return head
+
+
+def covers_exactly(spans: Sequence[Span], start_offset: int, end_offset: int) -> bool:
+    """Return True if each span begins where the one before it ends, and together they reach from
+    one offset to the other."""
+    starts = [*(span.base_offset for span in spans), end_offset]
+    previous_ends = [start_offset, *(span.end_offset for span in spans)]
+    return starts == previous_ends
 
 
 def decode_page(data: bytes) -> Page:
@@ -182,12 +189,12 @@ def decode_page(data: bytes) -> Page:
 
 def encode_aborted(transactions: Iterable[AbortedTransaction]) -> bytes:
     """Return the content of a segment's ``aborted`` object."""
-    return json.encode(_Aborted(transactions=tuple(transactions)))
+    return json.encode(_AbortedDocument(transactions=tuple(transactions)))
 
 
 def decode_aborted(data: bytes) -> tuple[AbortedTransaction, ...]:
     """Parse an ``aborted`` object. Raises CorruptManifestError and NewerFormatError."""
-    return decode(data, _Aborted).transactions
+    return decode(data, _AbortedDocument).transactions
 
 
 def decode(data: bytes, kind: type[_Decoded]) -> _Decoded:

@@ -103,7 +103,10 @@ class Stem(NamedTuple):
     def parse(cls, key: str) -> "Stem | None":
         """Return the stem of a name or a key, or None if no broker can have written it."""
         found = _NAME.match(key.rpartition("/")[2])
-        return cls(int(found[1]), int(found[2]), found[3]) if found else None
+        if found is None:
+            return None
+        sequence, leader_epoch, token = found.groups()
+        return cls(int(sequence), int(leader_epoch), token)
 
     def __str__(self) -> str:
         return f"{self.sequence:012d}-{self.leader_epoch}-{self.token}"

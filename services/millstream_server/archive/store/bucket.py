@@ -1,6 +1,12 @@
-"""The object store of ``s3://``, ``gs://`` and ``az://`` URLs."""
+"""The object store of ``s3://``, ``gs://`` and ``az://`` URLs.
+
+An object of up to 16 MiB is sent in one request, and a larger one in parts of 8 MiB. With a custom
+endpoint, the store also computes the ETag of the bytes that it sends. If the server reports another
+one, the store reads the object back, and deletes it if it differs.
+"""
 
 import asyncio
+import hashlib
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -15,16 +21,16 @@ import structlog
 from millstream_server.archive.store.bucket_clients import (
     SINGLE_REQUEST_BYTES_MAX,
     BucketClients,
-    Client,
+    ObstoreClient,
 )
-from millstream_server.archive.store.digests import PartDigests
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import Listed, ObjectStore
 from millstream_server.archive.store.location import Location
-from millstream_server.archive.store.source import Source
+from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import UnsupportedListingError
-from millstream_server.archive.store.workarounds import Request, Workaround
+from millstream_server.archive.store.workarounds import RequestKind, Workaround
+from millstream_server.runtime.system.gil import in_slices
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
@@ -40,8 +46,34 @@ _log = structlog.get_logger()
 _CAUSES_OF_ONE_KEY = (Cause.MISSING_OBJECT, Cause.DENIED, Cause.LOCKED, Cause.FAILED)
 
 
-class _SourceReadError(Exception):
-    """Carries the OSError of a local file past the handlers for the client's errors."""
+class PartDigests:
+    """Computes the ETag that S3 gives an unencrypted object, from the MD5 digests of its parts.
+    Hashing releases the GIL."""
+
+    def __init__(self, part_bytes: int) -> None:
+        self.part_bytes = part_bytes
+        self._parts = [hashlib.md5(usedforsecurity=False)]
+        self._free_bytes = part_bytes
+
+    def add(self, data: bytes | memoryview) -> None:
+        """Hash the next bytes of the object."""
+        rest = memoryview(data)
+        while rest:
+            if not self._free_bytes:
+                self._parts.append(hashlib.md5(usedforsecurity=False))
+                self._free_bytes = self.part_bytes
+            piece = rest[: self._free_bytes]
+            rest = rest[self._free_bytes :]
+            for view in in_slices(piece):
+                self._parts[-1].update(view)
+            self._free_bytes -= len(piece)
+
+    def etag(self) -> str:
+        """Return the ETag without quotes."""
+        if len(self._parts) == 1:
+            return self._parts[0].hexdigest()
+        digests = b"".join(part.digest() for part in self._parts)
+        return f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(self._parts)}"
 
 
 class BucketStore(ObjectStore):
@@ -76,7 +108,8 @@ class BucketStore(ObjectStore):
         self._clients.close()
 
     async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:
-        """See ``ObjectStore``. A failure is only logged, because no request can read such data."""
+        """Abort the abandoned multipart uploads. A failure is only logged, because no request can
+        read their parts."""
         uploads = self._clients.multipart_uploads()
         if uploads is None:
             return
@@ -89,7 +122,7 @@ class BucketStore(ObjectStore):
             log("cannot abort abandoned multipart uploads", path=self.url, reason=str(error))
 
     async def has_old_versions(self, folders: Sequence[str], until_ms: int) -> bool | None:
-        """See ``ObjectStore``."""
+        """Search S3's listing of versions. Return None if there is no such listing."""
         listing = self._clients.version_listing()
         if listing is None:
             return None
@@ -110,24 +143,27 @@ class BucketStore(ObjectStore):
             message = f"cannot list the versions in {self.url}: {error}"
             raise StoreError(Cause.FAILED, message) from None
 
-    async def _write(self, key: str, source: Source) -> None:
+    async def _write(self, key: str, source: UploadSource) -> None:
         is_large = source.size > SINGLE_REQUEST_BYTES_MAX
-        request = Request.MULTIPART_UPLOAD if is_large else Request.PUT
+        request = RequestKind.MULTIPART_UPLOAD if is_large else RequestKind.PUT
         try:
             etag, sent = await self._clients.send(request, partial(self._put, key, source))
-        except _SourceReadError as error:
-            raise error.args[0] from None
+        except SourceReadError as error:
+            raise error.os_error from None
         if self._verifies_content and etag.strip('"') != sent.etag():
             await self._read_back(key, source.size, sent)
 
     async def _put(
-        self, key: str, source: Source, client: Client, workarounds: frozenset[Workaround]
+        self,
+        key: str,
+        source: UploadSource,
+        client: ObstoreClient,
+        workarounds: frozenset[Workaround],
     ) -> tuple[str, PartDigests]:
         """Make one attempt, and return the server's ETag and the digests of the sent bytes."""
+        is_small = source.size <= SINGLE_REQUEST_BYTES_MAX
+        is_whole = is_small or Workaround.WHOLE_UPLOADS in workarounds
         whole_bytes = max(SINGLE_REQUEST_BYTES_MAX, source.size)
-        is_whole = (
-            whole_bytes == SINGLE_REQUEST_BYTES_MAX or Workaround.WHOLE_UPLOADS in workarounds
-        )
         sent = PartDigests(whole_bytes if is_whole else _PART_BYTES)
         read_source = source.reader()
 
@@ -135,7 +171,7 @@ class BucketStore(ObjectStore):
             try:
                 chunk = read_source()
             except OSError as error:
-                raise _SourceReadError(error) from None
+                raise SourceReadError(error) from None
             if self._verifies_content:
                 sent.add(chunk)
             return chunk
@@ -158,7 +194,7 @@ class BucketStore(ObjectStore):
         if not upload.cancelled():
             upload.exception()  # Otherwise asyncio logs the error of a cancelled caller's upload.
 
-    async def _put_parts(self, client: Client, key: str, read: Callable[[], bytes]) -> str:
+    async def _put_parts(self, client: ObstoreClient, key: str, read: Callable[[], bytes]) -> str:
         async def chunks() -> AsyncIterator[bytes]:
             while chunk := await self._threads.run(read):
                 yield chunk
@@ -179,39 +215,39 @@ class BucketStore(ObjectStore):
             raise StoreError(Cause.FAILED, "the server stored other bytes than were sent")
 
     async def _read(self, key: str) -> bytes:
-        async def read(client: Client, _: object) -> bytes:
+        async def read(client: ObstoreClient, _: object) -> bytes:
             response = await client.get_async(key)
             return bytes(await response.bytes_async())
 
-        return await self._clients.send(Request.READ, read)
+        return await self._clients.send(RequestKind.READ, read)
 
     async def _read_range(self, key: str, position: int, length: int) -> memoryview:
         data = await self._clients.send(
-            Request.READ,
+            RequestKind.READ,
             lambda client, _: client.get_range_async(key, start=position, length=length),
         )
         return memoryview(data)
 
     async def _size(self, key: str) -> int:
-        meta = await self._clients.send(Request.READ, lambda client, _: client.head_async(key))
+        meta = await self._clients.send(RequestKind.READ, lambda client, _: client.head_async(key))
         return meta["size"]
 
     async def _version(self, key: str) -> str:
-        meta = await self._clients.send(Request.READ, lambda client, _: client.head_async(key))
+        meta = await self._clients.send(RequestKind.READ, lambda client, _: client.head_async(key))
         version = meta["version"] or ""
         return "" if version == "null" else version
 
     async def _read_version(self, key: str, version: str) -> bytes:
-        async def read(client: Client, _: object) -> bytes:
+        async def read(client: ObstoreClient, _: object) -> bytes:
             response = await client.get_async(key, options={"version": version})
             return bytes(await response.bytes_async())
 
-        return await self._clients.send(Request.READ, read)
+        return await self._clients.send(RequestKind.READ, read)
 
     async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
         stream: AsyncIterator[Sequence[ObjectMeta]] | None = None
 
-        async def next_page(client: Client, _: object) -> "Sequence[ObjectMeta] | None":
+        async def next_page(client: ObstoreClient, _: object) -> "Sequence[ObjectMeta] | None":
             """After a failure, the next attempt continues behind the last key, in a new stream."""
             nonlocal stream
             current = stream or client.list(
@@ -223,7 +259,7 @@ class BucketStore(ObjectStore):
             return page
 
         first_key = start_after
-        while page := await self._clients.send(Request.READ, next_page):
+        while page := await self._clients.send(RequestKind.READ, next_page):
             start_after = page[-1]["path"]
             yield [
                 Listed(meta["path"], meta["size"], int(meta["last_modified"].timestamp() * 1e3))
@@ -233,7 +269,7 @@ class BucketStore(ObjectStore):
 
     async def _folders(self, folder: str) -> list[str]:
         listing = await self._clients.send(
-            Request.READ, lambda client, _: client.list_with_delimiter_async(folder or None)
+            RequestKind.READ, lambda client, _: client.list_with_delimiter_async(folder or None)
         )
         return [prefix.rpartition("/")[2] for prefix in listing["common_prefixes"]]
 
@@ -261,7 +297,9 @@ class BucketStore(ObjectStore):
 
     async def _try_delete(self, keys: Sequence[str]) -> StoreError | None:
         try:
-            await self._clients.send(Request.DELETE, lambda client, _: client.delete_async([*keys]))
+            await self._clients.send(
+                RequestKind.DELETE, lambda client, _: client.delete_async([*keys])
+            )
         except StoreError as error:
             return error
         return None

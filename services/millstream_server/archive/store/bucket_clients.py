@@ -11,23 +11,23 @@ from millstream_server.archive.store.diagnosis import diagnose, redacted, respon
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S
 from millstream_server.archive.store.location import Location
-from millstream_server.archive.store.multipart_uploads import MultipartUploads
+from millstream_server.archive.store.signed_requests import MultipartUploads
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import VersionListing
 from millstream_server.archive.store.workarounds import (
-    Request,
+    RequestKind,
     Workaround,
     config_with,
     next_workaround,
 )
 from millstream_server.runtime.system.interfaces import T
 
-Client = S3Store | GCSStore | AzureStore
+ObstoreClient = S3Store | GCSStore | AzureStore
 # An upload of up to this size is one request.
 SINGLE_REQUEST_BYTES_MAX = 16 * 1024 * 1024
 # The largest object that S3 accepts in one request.
 _WHOLE_UPLOAD_BYTES_MAX = 5 * 1024**3
-_CLIENT_TYPES: dict[str, Callable[..., Client]] = {
+_CLIENT_TYPES: dict[str, Callable[..., ObstoreClient]] = {
     "s3": S3Store,
     "gs": GCSStore,
     "az": AzureStore,
@@ -74,7 +74,9 @@ class BucketClients:
         return self._location.scheme == "s3" and "access_key_id" in self._config
 
     async def send(
-        self, request: Request, attempt: Callable[[Client, frozenset[Workaround]], Awaitable[T]]
+        self,
+        request: RequestKind,
+        attempt: Callable[[ObstoreClient, frozenset[Workaround]], Awaitable[T]],
     ) -> T:
         """Call ``attempt`` until it succeeds, or neither new keys nor a workaround can help. Raises
         StoreError."""
@@ -102,11 +104,11 @@ class BucketClients:
                 raise failure
             workarounds |= {workaround}
 
-    def _diagnose(self, request: Request, error: Exception) -> StoreError:
+    def _diagnose(self, request: RequestKind, error: Exception) -> StoreError:
         failure = diagnose(str(error), self._secrets)
         # Azure reports a missing key inside the response to a batch, in a format of its own.
         is_missing = isinstance(error, FileNotFoundError) and failure.cause is Cause.FAILED
-        return MissingObjectError() if request is Request.DELETE and is_missing else failure
+        return MissingObjectError() if request is RequestKind.DELETE and is_missing else failure
 
     async def _renew_keys(self) -> None:
         """Read AWS's shared files again, because an agent may have replaced temporary keys."""
@@ -117,7 +119,7 @@ class BucketClients:
             self._config = config
             self._clients = {}
 
-    def _create(self, workarounds: frozenset[Workaround]) -> Client:
+    def _create(self, workarounds: frozenset[Workaround]) -> ObstoreClient:
         location = self._location
         is_whole = Workaround.WHOLE_UPLOADS in workarounds
         bytes_max = _WHOLE_UPLOAD_BYTES_MAX if is_whole else SINGLE_REQUEST_BYTES_MAX

@@ -94,7 +94,11 @@ def _first(values: Mapping[str, str], *names: str) -> str:
 
 
 def _s3_keys(values: Mapping[str, str]) -> dict[str, str]:
-    keys = {name: value for name in _S3_KEYS if (value := _first(values, f"AWS_{name.upper()}"))}
+    keys = {}
+    for name in _S3_KEYS:
+        value = _first(values, f"AWS_{name.upper()}")
+        if value:
+            keys[name] = value
     if keys and not keys.keys() >= {"access_key_id", "secret_access_key"}:
         raise StoreError(Cause.CREDENTIALS, "the access key id or the secret access key is missing")
     if not all(value.isprintable() for value in keys.values()):
@@ -107,7 +111,8 @@ def _profile(environment: Mapping[str, str]) -> dict[str, str]:
     selected = _first(environment, "AWS_PROFILE")
     if not selected and _first(environment, "AWS_WEB_IDENTITY_TOKEN_FILE"):
         return {}
-    name, home = selected or "default", environment.get("HOME")
+    name = selected or "default"
+    home = environment.get("HOME")
     profile: dict[str, str] = {}
     for variable, file in (
         ("AWS_CONFIG_FILE", "config"),

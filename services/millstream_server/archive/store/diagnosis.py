@@ -1,7 +1,9 @@
 """Finds the cause of an obstore error, which reveals it only in its text.
 
 That text includes whole URLs and responses, in which S3 and Azure repeat tokens and signatures. So
-only selected parts of it reach a message.
+only selected parts of it reach a message. For example, a text with ``status code: 403 Forbidden``
+and ``<Code>AccessDenied</Code>`` becomes "access is denied (AccessDenied)". The code decides the
+cause, and the status does so only for an unknown code.
 """
 
 import html
@@ -76,7 +78,7 @@ _CREDENTIAL_REQUEST = re.compile(
 )
 
 
-class Response(NamedTuple):
+class ServerRejection(NamedTuple):
     """A server's rejection. The status is 0 without a response, and for one key of a deletion."""
 
     status: int
@@ -84,11 +86,11 @@ class Response(NamedTuple):
     message: str = ""
 
 
-def response_in(text: str) -> Response:
+def response_in(text: str) -> ServerRejection:
     """Return the response in the text of an obstore error. Its message may contain secrets."""
     summary = text.partition(_DEBUG_HEADING)[0]
     status = _find(_STATUS, summary)
-    return Response(int(status[:3] or 0), _find(_CODE, summary), _find(_MESSAGE, summary))
+    return ServerRejection(int(status[:3] or 0), _find(_CODE, summary), _find(_MESSAGE, summary))
 
 
 def diagnose(text: str, secrets: Sequence[str]) -> StoreError:
@@ -140,7 +142,8 @@ def _diagnose_response(summary: str, status: str, code: str, secrets: Sequence[s
 
 def _diagnose_connection(summary: str, debug: str) -> StoreError:
     server = _find(r"https?://(?:[^/\s]*@)?([^/?\s]+)", summary) or "the server"
-    if problem := _find(r"InvalidCertificate\(\s*(\w+)", debug):
+    problem = _find(r"InvalidCertificate\(\s*(\w+)", debug)
+    if problem:
         return StoreError(Cause.UNTRUSTED, f"the certificate of {server} is invalid ({problem})")
     if "InvalidContentType" in debug:
         reason = "it does not use TLS, so its endpoint must begin with http://"

@@ -3,6 +3,10 @@
 obstore's local store cannot notice an unmounted share, and creates missing parent folders. Here,
 each request opens the root, checks it, and works relative to that descriptor, so that an unmount
 cannot redirect the request to the disk below the mount point.
+
+To write ``a/b/c``, a thread fills and syncs a locked file in ``.uploading``, creates ``a/b``,
+renames the file, and syncs all folders above it. A deletion also removes the folders that it has
+emptied, because a bucket has no empty folders either.
 """
 
 import contextlib
@@ -20,7 +24,7 @@ from itertools import accumulate
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.interface import Listed, ObjectStore
-from millstream_server.archive.store.source import Source
+from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.runtime.system.platform import sync_all
@@ -50,10 +54,6 @@ _CAUSES = {
 }
 
 
-class _SourceReadError(Exception):
-    """Carries the OSError of a local file past the handlers for the folder's errors."""
-
-
 class FolderStore(ObjectStore):
     """Stores each object as a file below ``path``, and never creates ``path`` itself."""
 
@@ -65,23 +65,23 @@ class FolderStore(ObjectStore):
         self._writers = StoreThreads("archive-write", 8)
 
     async def close(self) -> None:
-        """See ``ObjectStore``."""
+        """Release the threads."""
         self._readers.close()
         self._writers.close()
 
     async def remove_unfinished(self, is_abandoned: Callable[[str], bool]) -> None:
-        """See ``ObjectStore``."""
+        """Remove the staged files that no running writer has locked."""
         async with self._request("delete", STAGING_FOLDER, is_counted=False):
             await self._run(self._writers, _remove_unlocked)
 
-    async def _write(self, key: str, source: Source) -> None:
+    async def _write(self, key: str, source: UploadSource) -> None:
         job = partial(_write, key, source, bool(self.marker_key))
         # The marker of an archive that replaces a lost one is written to an empty folder.
         is_marker = posixpath.basename(posixpath.dirname(key)) == "markers"
         try:
             await self._run(self._writers, job, needs_marker=not is_marker)
-        except _SourceReadError as error:
-            raise error.args[0] from None
+        except SourceReadError as error:
+            raise error.os_error from None
 
     async def _read(self, key: str) -> bytes:
         return await self._use_object(key, lambda file: file.read(0, file.size()))
@@ -195,10 +195,10 @@ def _next_chunk(read: Callable[[], bytes]) -> bytes:
     try:
         return read()
     except OSError as error:
-        raise _SourceReadError(error) from None
+        raise SourceReadError(error) from None
 
 
-def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None:
+def _write(key: str, source: UploadSource, removes_abandoned: bool, root: int) -> None:
     _create_folder(STAGING_FOLDER, root)
     staged = f"{STAGING_FOLDER}/{secrets.token_hex(16)}"
     try:
@@ -207,7 +207,8 @@ def _write(key: str, source: Source, removes_abandoned: bool, root: int) -> None
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
             if removes_abandoned:
                 _remove_abandoned(os.fstat(descriptor).st_mtime, root)
-            file, position = SystemFile(descriptor), 0
+            file = SystemFile(descriptor)
+            position = 0
             read = source.reader()
             while chunk := _next_chunk(read):
                 file.write(position, [chunk])
@@ -302,7 +303,8 @@ def _delete(keys: Sequence[str], cancelled: threading.Event, root: int) -> dict[
                 os.unlink(key, dir_fd=root)
         except OSError as error:
             errors[key] = _store_error(error)
-    for folder in sorted({"", *(folder for key in keys for folder in _parents(key))}, reverse=True):
+    folders = {"", *(folder for key in keys for folder in _parents(key))}
+    for folder in sorted(folders, reverse=True):  # A folder comes before its parent.
         if folder:
             with contextlib.suppress(OSError):  # The folder is not empty.
                 os.rmdir(folder, dir_fd=root)

@@ -9,7 +9,7 @@ from functools import partial
 from msgspec import Struct
 
 from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.archive.store.source import FilePart, Source, Stored
+from millstream_server.archive.store.source import FilePart, UploadedPart, UploadSource
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import T
 
@@ -69,16 +69,17 @@ class ObjectStore(ABC):
 
     async def put(self, key: str, data: bytes) -> None:
         """Write a small object."""
-        await self._send(key, Source([data]))
+        await self._send(key, UploadSource([data]))
 
-    async def upload(self, key: str, parts: Sequence[bytes | FilePart]) -> list[Stored]:
+    async def upload(self, key: str, parts: Sequence[bytes | FilePart]) -> list[UploadedPart]:
         """Stream the parts into one object, verify it, and return their sizes and checksums.
 
         Raises CorruptSourceError or OSError if a local file is at fault.
         """
-        source = Source(parts)
+        source = UploadSource(parts)
         await self._send(key, source)
-        if (size := await self.size(key)) != source.size:
+        size = await self.size(key)
+        if size != source.size:
             self.counters.failures["put"] += 1
             raise StoreError(
                 Cause.FAILED, f"{self.url}/{key} has {size} bytes after an upload of {source.size}"
@@ -181,7 +182,7 @@ class ObjectStore(ABC):
     async def close(self) -> None:
         """Release the store's threads. A request that hangs does not block this."""
 
-    async def _send(self, key: str, source: Source) -> None:
+    async def _send(self, key: str, source: UploadSource) -> None:
         with contextlib.closing(source):
             await self._perform("put", key, partial(self._write, key, source), source.size)
         self.counters.uploaded_bytes += source.size
@@ -249,7 +250,7 @@ class ObjectStore(ABC):
         raise MissingObjectError
 
     @abstractmethod
-    async def _write(self, key: str, source: Source) -> None:
+    async def _write(self, key: str, source: UploadSource) -> None:
         """Create or replace an object, unless reading the source fails."""
 
     @abstractmethod
@@ -281,4 +282,4 @@ def _bad_key() -> StoreError:
     return StoreError(Cause.CORRUPT, "this is not a valid key")
 
 
-__all__ = ["FilePart", "Listed", "ObjectStore", "StoreCounters", "Stored"]
+__all__ = ["FilePart", "Listed", "ObjectStore", "StoreCounters", "UploadedPart"]

@@ -1,12 +1,14 @@
-"""Opens the object store that a URL names."""
+"""Opens the object store that a URL names, and checks that it allows every kind of request."""
 
 import os
 from collections.abc import Mapping
 
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
 from millstream_server.archive.store.folder import FolderStore
 from millstream_server.archive.store.interface import PATIENCE_MS, TIMEOUT_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
+
+_PROBE_CONTENT = b"Millstream wrote this object to check its permissions. It can be deleted.\n"
 
 
 def open_store(
@@ -39,3 +41,25 @@ def open_store(
         return BucketStore(url, location, config, environment, timeout_ms, patience_ms)
     except StoreError as error:
         raise error.prefixed(f"cannot open {url}") from None
+
+
+async def probe(store: ObjectStore, key: str) -> None:
+    """Write, read, list and delete an object with an unused key. Raises StoreError."""
+    await store.put(key, _PROBE_CONTENT)
+    try:
+        is_readable = await store.get_range(key, 1, 9) == _PROBE_CONTENT[1:10]
+        keys = [listed.key async for listed in store.objects(key.rpartition("/")[0])]
+    except MissingObjectError:
+        is_readable = False
+        keys = []
+    except StoreError:
+        await store.delete([key])
+        raise
+    errors = await store.delete([key])
+    # A bucket that locks new objects allows their deletion later.
+    if errors and errors[key].cause is not Cause.LOCKED:
+        raise errors[key]
+    if not is_readable or key not in keys:
+        raise StoreError(
+            Cause.FAILED, f"{store.url} does not return an object that was just written to it"
+        )

@@ -12,6 +12,14 @@ from millstream_server.runtime.system.interfaces import File
 _CHUNK_BYTES = 1024 * 1024
 
 
+class SourceReadError(Exception):
+    """Carries the OSError of a local file past a store's handlers for its own errors."""
+
+    def __init__(self, os_error: OSError) -> None:
+        super().__init__(os_error)
+        self.os_error = os_error
+
+
 class FilePart(Struct, frozen=True):
     """The first ``size`` bytes of an open file, and their expected checksum if it is known."""
 
@@ -20,19 +28,19 @@ class FilePart(Struct, frozen=True):
     crc32c: int | None = None
 
 
-class Stored(Struct, frozen=True):
+class UploadedPart(Struct, frozen=True):
     """The size and the checksum of a part that was uploaded."""
 
     size: int
     crc32c: int
 
 
-class Source:
+class UploadSource:
     """The parts of an upload, as a stream of chunks."""
 
     def __init__(self, parts: Sequence[bytes | FilePart]) -> None:
         self.size = sum(part.size if isinstance(part, FilePart) else len(part) for part in parts)
-        self.stored: list[Stored] = []
+        self.stored: list[UploadedPart] = []
         self._parts = parts
         self._is_closed = False
 
@@ -60,19 +68,20 @@ class Source:
             raise StoreError(Cause.FAILED, "the upload was cancelled")
 
     def _read_parts(self) -> Iterator[bytes]:
-        stored: list[Stored] = []
+        stored: list[UploadedPart] = []
         for part in self._parts:
             if isinstance(part, FilePart):
                 crc32c = yield from self._read_file(part)
-                stored.append(Stored(part.size, crc32c))
+                stored.append(UploadedPart(part.size, crc32c))
             else:
-                stored.append(Stored(len(part), google_crc32c.value(part)))
+                stored.append(UploadedPart(len(part), google_crc32c.value(part)))
                 if part:
                     yield part
         self.stored = stored
 
     def _read_file(self, part: FilePart) -> Generator[bytes, None, int]:
-        position = crc32c = 0
+        position = 0
+        crc32c = 0
         while position < part.size:
             chunk = part.file.read(position, min(_CHUNK_BYTES, part.size - position))
             if not chunk:

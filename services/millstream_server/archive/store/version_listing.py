@@ -14,7 +14,7 @@ class UnsupportedListingError(Exception):
     """The server has ignored the request for versions, and has returned another listing."""
 
 
-class _Entry(NamedTuple):
+class _VersionEntry(NamedTuple):
     """A version or a delete marker."""
 
     path: str
@@ -39,7 +39,7 @@ class VersionListing(SignedRequests):
         histories = groupby(self._entries(f"{self._prefix}{folder}/"), attrgetter("path"))
         return any(_has_old_version(entries, until_ms) for _, entries in histories)
 
-    def _entries(self, prefix: str) -> Iterator[_Entry]:
+    def _entries(self, prefix: str) -> Iterator[_VersionEntry]:
         """Yield the entries below a prefix, ordered by their paths."""
         markers: dict[str, str] = {}
         while True:
@@ -61,9 +61,9 @@ class VersionListing(SignedRequests):
             markers = following
 
 
-def _entry_of(element: ElementTree.Element) -> _Entry:
+def _entry_of(element: ElementTree.Element) -> _VersionEntry:
     created = datetime.fromisoformat(element.findtext("{*}LastModified", ""))
-    return _Entry(
+    return _VersionEntry(
         path=element.findtext("{*}Key", ""),
         is_latest=element.findtext("{*}IsLatest") == "true",
         created_ms=int(created.timestamp() * 1e3),
@@ -71,7 +71,7 @@ def _entry_of(element: ElementTree.Element) -> _Entry:
     )
 
 
-def _has_old_version(history: Iterable[_Entry], until_ms: int) -> bool:
+def _has_old_version(history: Iterable[_VersionEntry], until_ms: int) -> bool:
     """A version became noncurrent when the next entry of its object was created. Some servers
     round times to seconds, so whole seconds are compared."""
     return any(

@@ -3,13 +3,16 @@
 No request tells a client what a server needs or lacks. A store therefore sends the usual request
 first, tries a workaround if the response suggests one, and keeps that workaround once it has
 succeeded. Millstream never uses conditional writes, copies or tags, so they need none.
+
+For example, a server responds to a batch of deletions with 501 Not Implemented. The store then
+deletes the objects one by one, and does so from the start for all later batches.
 """
 
 import re
 from collections.abc import Mapping, Set
 from enum import Enum, auto
 
-from millstream_server.archive.store.diagnosis import Response
+from millstream_server.archive.store.diagnosis import ServerRejection
 
 _MISSING_CHECKSUM_CODES = ("InvalidRequest", "MissingContentMD5")
 _CHECKSUM_MESSAGE = re.compile(r"(?i)content-md5|x-amz-checksum")
@@ -20,7 +23,7 @@ _UNSUPPORTED_CODES = ("NotImplemented", "MethodNotAllowed", "NotSupported", "Uns
 _UNKNOWN_REQUEST_STATUSES = (400, 403, 404)
 
 
-class Request(Enum):
+class RequestKind(Enum):
     """The kinds of requests that servers differ in."""
 
     READ = auto()
@@ -42,10 +45,10 @@ class Workaround(Enum):
 
 
 def next_workaround(
-    request: Request, response: Response, in_use: Set[Workaround]
+    request: RequestKind, response: ServerRejection, in_use: Set[Workaround]
 ) -> Workaround | None:
     """Return the workaround to add for another attempt, or None if none can help."""
-    is_upload = request in (Request.PUT, Request.MULTIPART_UPLOAD)
+    is_upload = request in (RequestKind.PUT, RequestKind.MULTIPART_UPLOAD)
     lacks_checksum = response.status == 400 and (
         response.code in _MISSING_CHECKSUM_CODES or _CHECKSUM_MESSAGE.search(response.message)
     )
@@ -53,8 +56,8 @@ def next_workaround(
     may_be_unknown = is_unsupported or response.status in _UNKNOWN_REQUEST_STATUSES
     helps = {
         Workaround.CHECKSUMS: is_upload and lacks_checksum,
-        Workaround.SINGLE_DELETES: request is Request.DELETE and may_be_unknown,
-        Workaround.WHOLE_UPLOADS: request is Request.MULTIPART_UPLOAD and is_unsupported,
+        Workaround.SINGLE_DELETES: request is RequestKind.DELETE and may_be_unknown,
+        Workaround.WHOLE_UPLOADS: request is RequestKind.MULTIPART_UPLOAD and is_unsupported,
     }
     untried = (workaround for workaround in Workaround if workaround not in in_use)
     return next((workaround for workaround in untried if helps[workaround]), None)

@@ -1,4 +1,18 @@
-"""Writes the next version of a partition's manifest, for both kinds of backups."""
+"""Writes the next version of a partition's manifest, for both kinds of backups.
+
+Suppose that the previous manifest has chunks for the offsets 0 to 499, and that the log now ends at
+600. The copier puts the old entries into a draft, and changes the draft in this order:
+
+1. It removes the entries whose objects are lost, and rewrites those that have erased records.
+2. It truncates the records that the log has lost, and drops deleted records that have expired.
+3. For the continuous backup, it replaces chunks with the archive's segments, such as one for the
+   offsets 0 to 399.
+4. It copies all offsets that the draft lacks from the log, here 500 to 599.
+5. It merges small chunks, moves older entries to pages, and stores the manifest.
+
+Step 4 also repairs whatever the earlier steps have removed. If an object turns out to be lost in
+any step, the copier therefore begins again without its entry.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import takewhile
@@ -10,23 +24,24 @@ from msgspec.structs import asdict, replace
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef, encode
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.copying.draft import Draft
+from millstream_server.backup.copying.draft import ManifestDraft
 from millstream_server.backup.copying.objects import LostEntriesError, PartitionObjects, reading
 from millstream_server.backup.copying.plan import CopyPlan, joined_epochs
-from millstream_server.backup.copying.replacements import ReportDefect
-from millstream_server.backup.copying.update import CompactedError, Update
+from millstream_server.backup.copying.sharing import ReportDefect
+from millstream_server.backup.copying.update import CompactedError, DraftUpdate
 from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest, offsets_of
 from millstream_server.backup.format.names import MANIFEST
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.backup.source import LogSource
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.epochs import EpochHistory
 
 _log = structlog.get_logger()
 
 #: Stores a sealed segment again under a new stem, without some records.
-Rewrite = Callable[
+RewriteSegment = Callable[
     [PartitionFolder, ArchivedSegment, ErasedOffsets, Stem], Awaitable[ArchivedSegment]
 ]
 
@@ -39,7 +54,7 @@ class Copier:
         loader: BackupLoader,
         offload: Offload,
         random: Random,
-        rewrite: Rewrite,
+        rewrite: RewriteSegment,
         report_defect: ReportDefect = lambda _folder, _name: None,
     ) -> None:
         self._loader = loader
@@ -71,7 +86,8 @@ class Copier:
             if source is None or error.cause not in LOST:
                 raise
             _report_loss(folder, error)
-            previous = old = None
+            previous = None
+            old = None
         if old is None:
             assert source is not None
             start = min(source.state.log_start_offset, source.state.end_offset)
@@ -79,10 +95,10 @@ class Copier:
         objects = PartitionObjects(
             self._loader, self._offload, self._random, folder, plan.sequence, plan.erased(folder)
         )
-        lost: list[range] = []
+        lost: list[OffsetRange] = []
         while True:
             try:
-                attempt = _Copy(objects, previous, old, plan, self._report_defect)
+                attempt = _CopyAttempt(objects, previous, old, plan, self._report_defect)
                 return await attempt.run(source, lost, self._rewrite)
             except LostEntriesError as error:
                 is_deleted = plan.is_deleted or error.offsets.stop <= old.log_start_offset
@@ -101,7 +117,7 @@ def _report_loss(folder: PartitionFolder, error: StoreError) -> None:
     )
 
 
-class _Copy:
+class _CopyAttempt:
     """One attempt. The draft has the new entries, and ``_next`` the manifest's other fields."""
 
     def __init__(
@@ -117,7 +133,7 @@ class _Copy:
         self._old = old
         self._plan = plan
         self._report_defect = report_defect
-        self._draft = Draft(objects, old.spans)
+        self._draft = ManifestDraft(objects, old.spans)
         self._next = replace(old, erasure=plan.last_erasure(previous))
         self._archive_head = previous.archive_head if previous else ""
         self._recopied_ms = previous.recopied_ms if previous else None
@@ -125,12 +141,13 @@ class _Copy:
         self._is_partial = False
 
     async def run(
-        self, source: LogSource | None, lost: Sequence[range], rewrite: Rewrite
+        self, source: LogSource | None, lost: Sequence[OffsetRange], rewrite: RewriteSegment
     ) -> PartitionBackup:
         for offsets in lost:
             await self._draft.remove(offsets)
         if self._plan.lost:
-            unshared = {*self._old.unshared, *await self._draft.remove_lost(self._plan.lost)}
+            formerly_shared = await self._draft.remove_lost(self._plan.lost)
+            unshared = {*self._old.unshared, *formerly_shared}
             self._next = replace(self._next, unshared=tuple(sorted(unshared)))
         await self._erase(rewrite)
         if source is not None:
@@ -144,18 +161,22 @@ class _Copy:
     async def _add_gaps(self) -> None:
         """Replace the lost entries. Readers expect gaps only below the log start offset."""
         manifest = self._next
-        if gaps := self._draft.missing(range(manifest.start_offset, manifest.end_offset)):
+        gaps = self._draft.missing(OffsetRange(manifest.start_offset, manifest.end_offset))
+        if gaps:
             for gap in gaps:
                 await self._draft.put(Gap(base_offset=gap.start, end_offset=gap.stop))
             await self._draft.settle(gaps[-1].start, manifest.open_transactions)
             offset = max(manifest.log_start_offset, gaps[-1].stop)
             self._next = replace(manifest, log_start_offset=offset)
 
-    async def _erase(self, rewrite: Rewrite) -> None:
-        objects, old = self._objects, self._old
-        erased = self._plan.erased(objects.folder, self._previous.erasure if self._previous else 0)
+    async def _erase(self, rewrite: RewriteSegment) -> None:
+        """Rewrite the entries with records of the erasures that the previous manifest lacks."""
+        objects = self._objects
+        last_applied = self._previous.erasure if self._previous else 0
+        erased = self._plan.erased(objects.folder, after=last_applied)
         affected = self._draft.entries(
-            range(old.end_offset), lambda span: erased.overlaps(span.base_offset, span.end_offset)
+            OffsetRange(0, self._old.end_offset),
+            lambda span: erased.overlaps(span.base_offset, span.end_offset),
         )
         async for entry in affected:
             if isinstance(entry, Chunk):
@@ -167,8 +188,11 @@ class _Copy:
                 self._archive_head = ""
 
     async def _update(self, source: LogSource) -> None:
-        old, state, archive = self._old, source.state, self._plan.archive
-        update = Update(self._draft, old, source, self._plan)
+        """Make the draft agree with the log."""
+        old = self._old
+        state = source.state
+        archive = self._plan.archive
+        update = DraftUpdate(self._draft, old, source, self._plan)
         await update.truncate()
         self._stale_since_ms = None
         self._next = replace(
@@ -184,7 +208,7 @@ class _Copy:
         start_offset = self._next.start_offset
         if archive and (
             archive.head != self._archive_head
-            or self._draft.missing(range(start_offset, archive.end_offset))
+            or self._draft.missing(OffsetRange(start_offset, archive.end_offset))
         ):
             is_shared = await update.share_archive(
                 archive, start_offset, self._next.unshared, self._report_defect
@@ -196,8 +220,12 @@ class _Copy:
         self._move_log_start(update.log_start_offset)
         await self._draft.merge_chunks(self._plan.limits)
 
-    async def _fill(self, update: Update, source: LogSource) -> None:
-        plan, state, start_offset = self._plan, source.state, self._next.start_offset
+    async def _fill(self, update: DraftUpdate, source: LogSource) -> None:
+        """Copy the missing offsets, or all of a compacted log if the backup has to follow its
+        compaction."""
+        plan = self._plan
+        state = source.state
+        start_offset = self._next.start_offset
         if self._previous is None:
             recopies = state.is_compacted
         else:
@@ -225,23 +253,23 @@ class _Copy:
         expired = list(takewhile(lambda trim: self._plan.has_expired(trim.time_ms), manifest.trims))
         if not expired:
             return
-        offset, trims = (
-            max(expired[-1].offset, manifest.start_offset),
-            manifest.trims[len(expired) :],
-        )
+        offset = max(expired[-1].offset, manifest.start_offset)
+        trims = manifest.trims[len(expired) :]
         entry = await self._draft.entry_around(offset)
         # The rest of a sealed segment can be copied again only if the log still has all of it.
         if isinstance(entry, ArchivedSegment) and (trims or not can_refill):
-            offset, trims = entry.base_offset, trims or manifest.trims[-1:]
-        await self._draft.remove(range(offset))
+            offset = entry.base_offset
+            trims = trims or manifest.trims[-1:]
+        await self._draft.remove(OffsetRange(0, offset))
         self._next = replace(manifest, start_offset=offset, trims=trims)
 
     def _manifest(self) -> Manifest:
-        spans, manifest = self._draft.spans, self._next
+        spans = self._draft.spans
+        manifest = self._next
         epochs = EpochHistory(manifest.epochs)
         epochs.truncate_end(manifest.end_offset)
         epochs.truncate_start(manifest.start_offset)
-        assert not self._draft.missing(range(manifest.start_offset, manifest.end_offset))
+        assert not self._draft.missing(OffsetRange(manifest.start_offset, manifest.end_offset))
         pages = tuple(span for span in spans if isinstance(span, PageRef))
         return replace(manifest, pages=pages, epochs=epochs.entries, **asdict(EntryPage.of(spans)))
 
@@ -251,9 +279,10 @@ class _Copy:
             ref = previous.manifest
         else:
             ref = await self._objects.put(MANIFEST, encode(manifest))
-        total, live_bytes = manifest.total, 0
+        total = manifest.total
+        live_bytes = 0
         if self._recopied_ms is not None:
-            live = range(manifest.log_start_offset, manifest.end_offset)
+            live = OffsetRange(manifest.log_start_offset, manifest.end_offset)
             async for entry in self._draft.entries(live):
                 live_bytes += entry.record_bytes
         return PartitionBackup(

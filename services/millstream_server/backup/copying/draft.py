@@ -1,4 +1,10 @@
-"""The entries of a manifest while they change. Only the pages at a change's edges are read."""
+"""The entries of a manifest while they change. Only the pages at a change's edges are read.
+
+Suppose that a draft has a page for the offsets 0 to 999, and that ``remove`` takes out 0 to 149.
+The page is replaced with its entries, and those below 150 are dropped. If a chunk covers 100 to
+199, its second half is stored as a new chunk. A sealed segment cannot be divided, so all its
+offsets would be missing, and the caller would copy them again.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
@@ -9,12 +15,20 @@ from millstream_server.archive.loader import between
 from millstream_server.archive.manifests.format import PageRef, Span
 from millstream_server.backup.copying.objects import PartitionObjects
 from millstream_server.backup.copying.plan import Limits, mergeable_count
-from millstream_server.backup.format.manifest import Chunk, Entry, Gap, OpenTransaction, offsets_of
+from millstream_server.backup.format.manifest import (
+    Chunk,
+    Entry,
+    Gap,
+    OpenTransaction,
+    UnsharedRange,
+    offsets_of,
+)
 from millstream_server.backup.format.names import is_backup_object
+from millstream_server.erasure.offset_ranges import OffsetRange, uncovered
 from millstream_server.storage.model.aborted import AbortedTransaction
 
 
-class Draft:
+class ManifestDraft:
     """Sorted pages and entries. Unlike a manifest, a draft may lack some offsets."""
 
     def __init__(self, objects: PartitionObjects, spans: Sequence[PageRef | Entry]) -> None:
@@ -22,11 +36,12 @@ class Draft:
         self.spans: list[PageRef | Entry] = list(spans)
 
     async def entries(
-        self, offsets: range, where: Callable[[Span], bool] | None = None
+        self, offsets: OffsetRange, where: Callable[[Span], bool] | None = None
     ) -> AsyncIterator[Entry]:
         """Yield the entries that overlap some offsets. The caller may replace them meanwhile."""
-        spans = between(self.spans, offsets.start, offsets.stop)
-        for span in (each for each in spans if where is None or where(each)):
+        for span in between(self.spans, offsets.start, offsets.stop):
+            if where is not None and not where(span):
+                continue
             entries = await self.objects.page(span) if isinstance(span, PageRef) else [span]
             for entry in between(entries, offsets.start, offsets.stop):
                 if where is None or where(entry):
@@ -34,29 +49,29 @@ class Draft:
 
     async def entry_at(self, offset: int) -> Entry | None:
         """Return the entry that covers an offset."""
-        found = [entry async for entry in self.entries(range(offset, offset + 1))]
+        found = [entry async for entry in self.entries(OffsetRange(offset, offset + 1))]
         return found[0] if found else None
 
     async def entry_around(self, offset: int) -> Entry | None:
         """Return the entry that covers both an offset and the one before it."""
-        around = self.entries(range(offset, offset + 1), lambda span: span.base_offset < offset)
+        around = self.entries(
+            OffsetRange(offset, offset + 1), lambda span: span.base_offset < offset
+        )
         found = [entry async for entry in around]
         return found[0] if found else None
 
-    def missing(self, offsets: range) -> list[range]:
+    def missing(self, offsets: OffsetRange) -> list[OffsetRange]:
         """Return the parts of a range that no entry covers."""
-        spans = list(between(self.spans, offsets.start, offsets.stop))
-        starts = [offsets.start, *(span.end_offset for span in spans)]
-        ends = [*(span.base_offset for span in spans), offsets.stop]
-        return list(filter(None, map(range, starts, ends)))
+        spans = between(self.spans, offsets.start, offsets.stop)
+        return uncovered(offsets, map(offsets_of, spans))
 
     async def put(self, *spans: PageRef | Entry) -> None:
         """Add consecutive spans, in place of any that have their offsets."""
-        offsets = range(spans[0].base_offset, spans[-1].end_offset)
+        offsets = OffsetRange(spans[0].base_offset, spans[-1].end_offset)
         await self.remove(offsets)
         self.spans[self._positions(offsets)] = spans
 
-    async def remove(self, offsets: range) -> None:
+    async def remove(self, offsets: OffsetRange) -> None:
         """Remove some offsets. A sealed segment that has any of them is removed as a whole."""
         if not offsets:
             return
@@ -67,15 +82,15 @@ class Draft:
         positions = self._positions(offsets)
         rests: list[Entry] = []
         for span in self.spans[positions]:
-            outside = range(span.base_offset, offsets.start), range(offsets.stop, span.end_offset)
-            for rest in filter(None, outside):
+            for rest in uncovered(offsets_of(span), [offsets]):
                 if isinstance(span, Chunk):
                     rests.append(await self.objects.rewrite(span, rest))
                 elif isinstance(span, Gap):
                     rests.append(Gap(base_offset=rest.start, end_offset=rest.stop))
         self.spans[positions] = rests
 
-    def _positions(self, offsets: range) -> slice:
+    def _positions(self, offsets: OffsetRange) -> slice:
+        """Return the indexes of the spans that overlap some offsets."""
         return slice(
             bisect_right(self.spans, offsets.start, key=attrgetter("end_offset")),
             bisect_left(self.spans, offsets.stop, key=attrgetter("base_offset")),
@@ -84,17 +99,17 @@ class Draft:
     async def settle(self, end_offset: int, undecided: Iterable[OpenTransaction]) -> None:
         """Make the chunks of deleted records independent of markers that the backup may lack."""
         aborted = [
-            AbortedTransaction(*each, end_offset)
+            AbortedTransaction(each.producer_id, each.first_offset, marker_offset=end_offset)
             for each in undecided
             if each.first_offset < end_offset
         ]
-        async for entry in self.entries(range(end_offset)):
+        async for entry in self.entries(OffsetRange(0, end_offset)):
             if isinstance(entry, Chunk) and entry.is_transactional:
                 await self.put(await self.objects.settle(entry, aborted))
 
-    async def remove_lost(self, names: frozenset[str]) -> list[tuple[int, int]]:
-        """Remove the pages and entries with any of these objects. Return the start and end offsets
-        of those that were shared with the archive."""
+    async def remove_lost(self, names: frozenset[str]) -> list[UnsharedRange]:
+        """Remove the pages and entries with any of these objects. Return the offsets of those that
+        were shared with the archive."""
         shared = []
         for span in list(self.spans):
             if isinstance(span, PageRef) and span.page.name in names:
@@ -103,17 +118,22 @@ class Draft:
                 entries = [entry async for entry in self.entries(offsets_of(span))]
                 found = {ref.name: offsets_of(each) for each in entries for ref in each.objects}
             for name in sorted(names.intersection(found)):
-                await self.remove(offsets := found[name])
+                offsets = found[name]
+                await self.remove(offsets)
                 if not is_backup_object(name):
-                    shared.append((offsets.start, offsets.stop))
+                    shared.append(UnsharedRange(offsets.start, offsets.stop))
         return shared
 
     async def merge_chunks(self, limits: Limits) -> None:
         """Merge the newest chunks if they are small."""
         chunks: list[Chunk] = []
         for span in self.spans[-limits.manifest_entries :]:
-            chunks = [*chunks, span] if isinstance(span, Chunk) else []
-        if count := mergeable_count([chunk.record_bytes for chunk in chunks], limits):
+            if isinstance(span, Chunk):
+                chunks.append(span)
+            else:
+                chunks.clear()
+        count = mergeable_count([chunk.record_bytes for chunk in chunks], limits)
+        if count:
             await self.put(await self.objects.merge(chunks[-count:]))
 
     async def write_pages(self, limits: Limits) -> None:
@@ -124,7 +144,7 @@ class Draft:
         for is_open, group in groupby(older, lambda span: _is_open(span, limits)):
             run = list(group)
             if is_open and not all(isinstance(span, PageRef) for span in run):
-                offsets = range(run[0].base_offset, run[-1].end_offset)
+                offsets = OffsetRange(run[0].base_offset, run[-1].end_offset)
                 entries = [entry async for entry in self.entries(offsets)]
                 pages = [
                     await self.objects.write_page(entries[first : first + limits.page_entries])

@@ -18,11 +18,12 @@ from millstream_server.archive.manifests.format import (
 )
 from millstream_server.archive.manifests.names import ABORTED, PAGE, PartitionFolder, Stem
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.copying.pieces import Piece, piece_of, settled
+from millstream_server.backup.copying.pieces import ChunkPiece, piece_of, settled
 from millstream_server.backup.format.chunks import encode_chunk
 from millstream_server.backup.format.manifest import Chunk, Entry, EntryPage, offsets_of
 from millstream_server.backup.format.names import CHUNK, new_stem
 from millstream_server.backup.loader import BackupLoader, Offload
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
@@ -31,7 +32,7 @@ from millstream_server.storage.model.epochs import EpochHistory
 class LostEntriesError(StoreError):
     """An object of an entry or a page is missing or corrupt."""
 
-    def __init__(self, error: StoreError, offsets: range) -> None:
+    def __init__(self, error: StoreError, offsets: OffsetRange) -> None:
         super().__init__(error.cause, str(error))
         self.offsets = offsets
 
@@ -48,7 +49,7 @@ def reading(span: Span) -> Iterator[None]:
 
 
 class PartitionObjects(Struct, frozen=True):
-    """Its methods raise StoreError."""
+    """Stores a partition's new chunks and pages, and reads old ones. Raises StoreError."""
 
     loader: BackupLoader
     offload: Offload
@@ -84,12 +85,12 @@ class PartitionObjects(Struct, frozen=True):
         with reading(entry):
             return await self.loader.aborted(self.folder, entry)
 
-    async def piece(self, frames: bytes, offsets: range) -> Piece:
+    async def piece(self, frames: bytes, offsets: OffsetRange) -> ChunkPiece:
         """Prepare the batches within some offsets for a chunk. Raises CorruptBatchError."""
         return await self.offload(lambda: piece_of(frames, offsets, self.erased))
 
     async def write_chunk(
-        self, pieces: Sequence[Piece], aborted: Iterable[AbortedTransaction]
+        self, pieces: Sequence[ChunkPiece], aborted: Iterable[AbortedTransaction]
     ) -> Chunk:
         """Store consecutive pieces as a chunk."""
         data = await self.offload(lambda: encode_chunk([each.frames for each in pieces]))
@@ -118,21 +119,22 @@ class PartitionObjects(Struct, frozen=True):
         ref = await self.put(ABORTED, encode_aborted(ordered))
         return replace(chunk, aborted=ref, size_bytes=chunk.data.size_bytes + ref.size_bytes)
 
-    async def rewrite(self, chunk: Chunk, offsets: range) -> Chunk:
+    async def rewrite(self, chunk: Chunk, offsets: OffsetRange) -> Chunk:
         """Store some or all offsets of a chunk as a new one."""
         piece = await self.piece(await self._batches(chunk), offsets)
         return await self.write_chunk([piece], await self.aborted(chunk))
 
     async def settle(self, chunk: Chunk, undecided: Iterable[AbortedTransaction]) -> Chunk:
         """Store a chunk again so that it needs no marker. Undecided transactions are aborted."""
-        frames, aborted = await self._batches(chunk), [*undecided, *await self.aborted(chunk)]
+        frames = await self._batches(chunk)
+        aborted = [*undecided, *await self.aborted(chunk)]
         ordinary = await self.offload(lambda: settled(frames, aborted))
         return await self.write_chunk([await self.piece(ordinary, offsets_of(chunk))], ())
 
     async def merge(self, chunks: Sequence[Chunk]) -> Chunk:
         """Store consecutive chunks, which have no erased records, as one."""
         pieces = [
-            Piece(await self._batches(chunk), chunk, chunk.epochs, chunk.is_transactional)
+            ChunkPiece(await self._batches(chunk), chunk, chunk.epochs, chunk.is_transactional)
             for chunk in chunks
         ]
         aborted = [each for chunk in chunks for each in await self.aborted(chunk)]

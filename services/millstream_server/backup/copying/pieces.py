@@ -1,4 +1,8 @@
-"""Prepares batches for a chunk. The functions do no I/O, but are too slow for an event loop."""
+"""Prepares batches for a chunk. The functions do no I/O, but are too slow for an event loop.
+
+A chunk must cover exactly its offsets, but a read returns whole batches. If a batch has the offsets
+90 to 109 and the chunk begins at 100, ``piece_of`` builds a batch of the last ten records.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -8,6 +12,7 @@ from millstream.record import BatchHeader, CorruptBatchError, parse_header, veri
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, frame
 from millstream_server.archive.manifests.format import Span
 from millstream_server.backup.format.chunks import batches_in
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.gil import sharing_gil
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
@@ -23,7 +28,7 @@ from millstream_server.storage.model.markers import MARKER_ATTRIBUTES
 _Batch = tuple[bytes, BatchHeader]
 
 
-class Piece(Struct, frozen=True):
+class ChunkPiece(Struct, frozen=True):
     """Consecutive framed batches, and their description."""
 
     frames: bytes
@@ -34,7 +39,7 @@ class Piece(Struct, frozen=True):
     has_holes: bool = False
 
 
-def piece_of(frames: bytes, offsets: range, erased: ErasedOffsets) -> Piece:
+def piece_of(frames: bytes, offsets: OffsetRange, erased: ErasedOffsets) -> ChunkPiece:
     """Verify batches, and return them without erased records, from exactly the start of ``offsets``
     to at most their end. Raises CorruptBatchError."""
     batches: list[_Batch] = []
@@ -59,8 +64,12 @@ def piece_of(frames: bytes, offsets: range, erased: ErasedOffsets) -> Piece:
     )
     starts = {header.leader_epoch: header.base_offset for header in reversed(headers)}
     epochs = EpochHistory(EpochStart(*start) for start in sorted(starts.items())).entries
-    return Piece(
-        frames, span, epochs, any(map(_needs_marker, headers)), any(map(_has_holes, headers))
+    return ChunkPiece(
+        frames,
+        span,
+        epochs,
+        is_transactional=any(map(_needs_marker, headers)),
+        has_holes=any(map(_has_holes, headers)),
     )
 
 
@@ -71,16 +80,17 @@ def settled(frames: bytes, aborted: Iterable[AbortedTransaction]) -> bytes:
     def settle(batch: bytes, header: BatchHeader) -> bytes:
         if not _needs_marker(header):
             return batch
-        return (
-            emptied(header) if transactions.transaction_of(header) else as_ordinary(batch, header)
-        )
+        if transactions.transaction_of(header):
+            return emptied(header)
+        return as_ordinary(batch, header)
 
     return b"".join(frame(settle(batch, header)) for batch, header in batches_in(frames))
 
 
-def _within(frames: bytes, offsets: range) -> Iterator[_Batch]:
+def _within(frames: bytes, offsets: OffsetRange) -> Iterator[_Batch]:
     for batch, header in batches_in(frames):
-        start, end = max(offsets.start, header.base_offset), min(offsets.stop, header.next_offset)
+        start = max(offsets.start, header.base_offset)
+        end = min(offsets.stop, header.next_offset)
         if start >= end:
             continue
         verify_batch(batch, header)

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.backup.format.manifest import Manifest, OpenTransaction, Trim
+from millstream_server.backup.format.manifest import LogTrim, Manifest, OpenTransaction
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.source import LogState
 from millstream_server.erasure.offsets import ErasedOffsets, Erasure, erased_in
@@ -88,28 +88,32 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
             return True
         excess_bytes = backup.live_bytes - state.size_bytes
         is_old = self.now_ms - backup.recopied_ms >= max(self.retention_ms, _RECOPY_INTERVAL_MS_MIN)
-        return excess_bytes > (0 if is_old else max(state.size_bytes, self.limits.chunk_bytes))
+        tolerated_bytes = 0 if is_old else max(state.size_bytes, self.limits.chunk_bytes)
+        return excess_bytes > tolerated_bytes
 
-    def with_trim(self, trims: Sequence[Trim], offset: int) -> list[Trim]:
+    def with_trim(self, trims: Sequence[LogTrim], offset: int) -> list[LogTrim]:
         """Add a new log start offset. Frequent trims are joined, which delays their expiry."""
         step_ms = self.retention_ms // _TRIMS_PER_RETENTION
         is_frequent = len(trims) > 1 and self.now_ms - trims[-2].time_ms < step_ms
-        return [*(trims[:-1] if is_frequent else trims), Trim(offset, self.now_ms)]
+        kept = trims[:-1] if is_frequent else trims
+        return [*kept, LogTrim(offset, self.now_ms)]
 
 
 def agreeing_end(manifest: Manifest, state: LogState) -> int:
     """Return the offset from which a manifest's records differ from the log's (KIP-101)."""
     start = max(manifest.log_start_offset, state.log_start_offset)
     end = min(manifest.end_offset, state.end_offset)
-    ours, theirs = EpochHistory(manifest.epochs), EpochHistory(state.epochs)
+    backup_epochs = EpochHistory(manifest.epochs)
+    log_epochs = EpochHistory(state.epochs)
     borders = {start, *(entry.start_offset for entry in (*manifest.epochs, *state.epochs))}
     differing = [
         offset
         for offset in borders
-        if start <= offset < end and ours.epoch_of(offset) != theirs.epoch_of(offset)
+        if start <= offset < end and backup_epochs.epoch_of(offset) != log_epochs.epoch_of(offset)
     ]
     # Deleted records cannot be compared, but none precedes a record of an earlier epoch.
-    if (first_epoch := theirs.epoch_of(start)) is not None:
+    first_epoch = log_epochs.epoch_of(start)
+    if first_epoch is not None:
         differing += [at for epoch, at in manifest.epochs if at < start and epoch > first_epoch]
     return min([end, *differing])
 
@@ -143,6 +147,7 @@ def mergeable_count(sizes: Sequence[int], limits: Limits) -> int:
     """Return how many of the last chunks to merge. A merge at least triples its largest source, so
     each record is uploaded only a few times."""
     for count in range(len(sizes), limits.merged_chunks - 1, -1):
-        if 3 * max(sizes[-count:]) <= sum(sizes[-count:]) <= limits.chunk_bytes:
+        newest = sizes[-count:]
+        if 3 * max(newest) <= sum(newest) <= limits.chunk_bytes:
             return count
     return 0

@@ -1,17 +1,86 @@
-"""Replaces the entries of a continuous backup with references to the archive's objects."""
+"""Replaces the entries of a continuous backup with references to the archive's objects.
+
+Suppose that the backup has chunks for the offsets 0 to 499, and that the archive has just received
+a segment for 0 to 399. The backup can refer to that segment, and drop its own chunks below 400.
+
+Those chunks may be the last other copy of the records, so the segment's objects are first read and
+compared with their checksums. If one is missing, corrupt or in a cold storage class, the backup
+keeps its own entries, and checks again in the next round. The archiver uploads a lost segment
+again, or reports its loss. A segment that replaces nothing is not read.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, PageRef
-from millstream_server.backup.copying.draft import Draft
+from millstream_server.archive.integrity import check_object
+from millstream_server.archive.loader import between
+from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef, PageRef
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.store.errors import LOST, Cause, StoreError
+from millstream_server.backup.copying.draft import ManifestDraft
 from millstream_server.backup.copying.objects import LostEntriesError
-from millstream_server.backup.copying.replacements import ReplacementCheck
 from millstream_server.backup.format.manifest import Entry, offsets_of
+from millstream_server.erasure.offset_ranges import OffsetRange
+
+#: Receives the name of an object of the archive that cannot be read.
+ReportDefect = Callable[[PartitionFolder, str], None]
+
+
+class ReplacementCheck:
+    """Compares the archive's spans with the previous manifest. The methods raise StoreError."""
+
+    def __init__(self, previous: ManifestDraft, report_defect: ReportDefect) -> None:
+        self._previous = previous
+        self._objects = previous.objects
+        self._report_defect = report_defect
+        #: True if the archive has an object that was not accepted.
+        self.has_rejected = False
+
+    async def accepted(self, span: PageRef | Entry) -> Sequence[PageRef | Entry]:
+        """Return the span, or those of its segments that may enter the backup. A span is read only
+        if it would replace other objects."""
+        overlapping = list(between(self._previous.spans, span.base_offset, span.end_offset))
+        if not overlapping or span in overlapping:
+            return [span]
+        if not isinstance(span, PageRef):
+            return [span] if await self._accepts(span) else []
+        if not await self._are_intact([span.page]):
+            return []
+        segments = await self._objects.page(span)
+        accepted = [segment for segment in segments if await self._accepts(segment)]
+        return [span] if len(accepted) == len(segments) else accepted
+
+    async def _accepts(self, segment: Entry) -> bool:
+        return not await self._replaces_objects(segment) or await self._are_intact(segment.objects)
+
+    async def _replaces_objects(self, segment: Entry) -> bool:
+        try:
+            entries = [entry async for entry in self._previous.entries(offsets_of(segment))]
+        except LostEntriesError:
+            return True
+        return any(entry.objects and entry != segment for entry in entries)
+
+    async def _are_intact(self, refs: Sequence[ObjectRef]) -> bool:
+        store = self._objects.loader.store
+        folder = self._objects.folder
+        for ref in refs:
+            try:
+                await check_object(store, folder, ref)
+            except StoreError as error:
+                if error.cause not in (*LOST, Cause.COLD):
+                    raise
+                self.has_rejected = True
+                if error.cause in LOST:  # The store itself records the cold objects.
+                    self._report_defect(folder, ref.name)
+                return False
+        return True
 
 
 async def share(
-    draft: Draft, head: Head, is_usable: Callable[[range], bool], check: ReplacementCheck
+    draft: ManifestDraft,
+    head: Head,
+    is_usable: Callable[[OffsetRange], bool],
+    check: ReplacementCheck,
 ) -> None:
     """Add the archive's pages and segments whose offsets are usable, and that pass the check.
     Raises StoreError."""
@@ -21,19 +90,23 @@ async def share(
             spans += await _segments_in(draft, span)
         else:
             spans.append(span)
+    # The accepted spans, in groups of consecutive ones.
     runs: list[list[PageRef | Entry]] = []
-    for usable in (each for each in spans if is_usable(offsets_of(each))):
-        for accepted in await check.accepted(usable):
+    for candidate in spans:
+        if not is_usable(offsets_of(candidate)):
+            continue
+        for accepted in await check.accepted(candidate):
             if not runs or runs[-1][-1].end_offset != accepted.base_offset:
                 runs.append([])
             runs[-1].append(accepted)
     for run in runs:
-        if shared := await _without_partial_overlaps(draft, run):
+        shared = await _without_partial_overlaps(draft, run)
+        if shared:
             await draft.put(*shared)
 
 
 async def _without_partial_overlaps(
-    draft: Draft, run: list[PageRef | Entry]
+    draft: ManifestDraft, run: list[PageRef | Entry]
 ) -> list[PageRef | Entry]:
     """Shorten a run until it neither begins nor ends inside a sealed entry. After a trim, for
     example, the backup keeps the whole segment of which the archive has only the rest."""
@@ -44,7 +117,7 @@ async def _without_partial_overlaps(
     return run
 
 
-async def _segments_in(draft: Draft, span: PageRef | Entry) -> Sequence[Entry]:
+async def _segments_in(draft: ManifestDraft, span: PageRef | Entry) -> Sequence[Entry]:
     """Return the segments of a page, or none if the archive has lost it."""
     if isinstance(span, PageRef):
         with suppress(LostEntriesError):

@@ -1,4 +1,13 @@
-"""Makes a draft agree with a captured log: truncates it, and adds the offsets that it lacks."""
+"""Makes a draft agree with a captured log: truncates it, and adds the offsets that it lacks.
+
+Suppose that the old manifest ends at offset 500, and that retention has since raised the log start
+offset to 550. The offsets 500 to 549 become a gap. From there on, each sealed segment is copied as
+it is, and all other offsets become chunks.
+
+Transactions make this harder, because a chunk's records depend on a later marker. If a transaction
+was open at 500, its marker may have been in the gap. The earlier chunks are then *settled*: they
+are stored again without the aborted and undecided records, and need no marker any more.
+"""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -6,13 +15,19 @@ from contextlib import suppress
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.copying.draft import Draft
-from millstream_server.backup.copying.pieces import Piece
+from millstream_server.backup.copying.draft import ManifestDraft
+from millstream_server.backup.copying.pieces import ChunkPiece
 from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
-from millstream_server.backup.copying.replacements import ReplacementCheck, ReportDefect
-from millstream_server.backup.copying.sharing import share
-from millstream_server.backup.format.manifest import Chunk, Gap, Manifest, OpenTransaction
+from millstream_server.backup.copying.sharing import ReplacementCheck, ReportDefect, share
+from millstream_server.backup.format.manifest import (
+    Chunk,
+    Gap,
+    Manifest,
+    OpenTransaction,
+    UnsharedRange,
+)
 from millstream_server.backup.source import LogSource, TrimmedError
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
 
@@ -28,16 +43,20 @@ class _StepEndedError(Exception):
     """The draft has grown by a step, and covers consecutive offsets."""
 
 
-class Update:
-    """Use in this order: ``truncate``, ``share_archive``, ``fill``."""
+class DraftUpdate:
+    """Changes one draft. Call ``truncate``, ``share_archive`` and ``fill``, in this order."""
 
-    def __init__(self, draft: Draft, old: Manifest, source: LogSource, plan: CopyPlan) -> None:
+    def __init__(
+        self, draft: ManifestDraft, old: Manifest, source: LogSource, plan: CopyPlan
+    ) -> None:
         self._draft = draft
         self._objects = draft.objects
         self._old = old
         self._source = source
-        self._state = state = source.state
+        state = source.state
+        self._state = state
         self._chunk_bytes = plan.limits.chunk_bytes
+        # The erased records that the log or its archive may still have.
         self._unwiped = plan.erased(draft.objects.folder, state.erasure)
         self.open_transactions = open_transactions(state)
         self._stable_offset = _first_offset(self.open_transactions, state.end_offset)
@@ -66,13 +85,13 @@ class Update:
         crossing = [each for each in aborted if each.marker_offset >= offset]
         first_offset = _first_offset(crossing, self._stable_offset)
         self.kept_offset = min(offset, max(first_offset, self.log_start_offset))
-        await self._draft.remove(range(self.kept_offset, self._old.end_offset))
+        await self._draft.remove(OffsetRange(self.kept_offset, self._old.end_offset))
 
     async def share_archive(
         self,
         pointer: ArchivePointer,
         start_offset: int,
-        unshared: Sequence[tuple[int, int]],
+        unshared: Sequence[UnsharedRange],
         report_defect: ReportDefect,
     ) -> bool:
         """Refer to the archive's segments. Return False if a later copy may share more of them."""
@@ -86,16 +105,19 @@ class Update:
                 raise
             return False  # The archiver reports this, and new records must still be backed up.
 
-        def is_usable(offsets: range) -> bool:
-            is_lost = any(start < offsets.stop and offsets.start < end for start, end in unshared)
+        def is_usable(offsets: OffsetRange) -> bool:
+            is_lost = any(each.overlaps(offsets) for each in unshared)
             return offsets.start >= start_offset and self._is_final(offsets) and not is_lost
 
         # The draft may already lack a segment whose first records have expired.
-        check = ReplacementCheck(Draft(self._objects, self._old.spans), report_defect)
+        check = ReplacementCheck(ManifestDraft(self._objects, self._old.spans), report_defect)
         await share(self._draft, head, is_usable, check)
-        return self._is_final(range(head.start_offset, head.end_offset)) and not check.has_rejected
+        return (
+            self._is_final(OffsetRange(head.start_offset, head.end_offset))
+            and not check.has_rejected
+        )
 
-    def _is_final(self, offsets: range) -> bool:
+    def _is_final(self, offsets: OffsetRange) -> bool:
         """Return False if sealed files may have erased records, or an outcome after the cut."""
         has_erased = self._unwiped.overlaps(offsets.start, offsets.stop)
         return offsets.stop <= self._stable_offset and not has_erased
@@ -104,7 +126,7 @@ class Update:
         """Add all missing offsets. Raises CompactedError, after which ``recopy`` must follow."""
         self._rejects_holes = is_compacted and self.kept_offset > self.log_start_offset
         with suppress(_StepEndedError):
-            await self._copy(range(start_offset, self._state.end_offset))
+            await self._copy(OffsetRange(start_offset, self._state.end_offset))
         undecided = list(self.open_transactions)
         first_offset = _first_offset(self._old.open_transactions, self.kept_offset)
         successor = await self._draft.entry_at(self.kept_offset)
@@ -113,7 +135,7 @@ class Update:
         elif successor is not None and first_offset < self.kept_offset:
             # The next entry lists the formerly open transactions that have been aborted.
             aborted = await self._objects.aborted(successor)
-            async for entry in self._draft.entries(range(first_offset, self.kept_offset)):
+            async for entry in self._draft.entries(OffsetRange(first_offset, self.kept_offset)):
                 if isinstance(entry, Chunk) and aborted:
                     await self._draft.put(await self._objects.with_aborted(entry, aborted))
         await self._draft.settle(self._last_gap_offset, undecided)
@@ -121,7 +143,7 @@ class Update:
     async def recopy(self, start_offset: int) -> None:
         """Replace all records from the log start offset on with those of the compacted log."""
         self.kept_offset = min(self.kept_offset, self.log_start_offset)
-        await self._draft.remove(range(self.kept_offset, self._state.end_offset))
+        await self._draft.remove(OffsetRange(self.kept_offset, self._state.end_offset))
         await self._draft.settle(self.kept_offset, self._old.open_transactions)
         await self.fill(start_offset, is_compacted=True)
 
@@ -133,10 +155,11 @@ class Update:
             self.end_offset = entry.end_offset
             raise _StepEndedError
 
-    async def _copy(self, offsets: range) -> None:
+    async def _copy(self, offsets: OffsetRange) -> None:
         """Add the missing offsets within a range, in order."""
         while missing := self._draft.missing(offsets):
-            start, end = missing[0].start, missing[0].stop
+            start = missing[0].start
+            end = missing[0].stop
             if start < self.log_start_offset:
                 end = min(end, self.log_start_offset)
                 await self._draft.put(Gap(base_offset=start, end_offset=end))
@@ -154,13 +177,15 @@ class Update:
             if start <= sealed.start and sealed.stop <= end and self._is_final(sealed):
                 await self._copy_batches(start, sealed.start)
                 start = sealed.start
-                if segment := await self._copy_sealed(sealed):
+                segment = await self._copy_sealed(sealed)
+                if segment is not None:
                     await self._add(segment)
                     start = sealed.stop
         await self._copy_batches(start, end)
 
-    async def _copy_sealed(self, offsets: range) -> ArchivedSegment | None:
-        store, folder = self._objects.loader.store, self._objects.folder
+    async def _copy_sealed(self, offsets: OffsetRange) -> ArchivedSegment | None:
+        store = self._objects.loader.store
+        folder = self._objects.folder
         return await self._source.copy_sealed(offsets, store, folder, self._objects.new_stem())
 
     async def _copy_batches(self, start: int, end: int) -> None:
@@ -172,17 +197,19 @@ class Update:
             await self._add(await self._objects.write_chunk(pieces, decided))
             start = next_offset
 
-    async def _read(self, start: int, end: int) -> list[Piece]:
+    async def _read(self, start: int, end: int) -> list[ChunkPiece]:
         """Read the batches of one chunk."""
         read_bytes = self._chunk_bytes // _READS_PER_CHUNK
-        pieces, size_bytes = [], 0
+        pieces = []
+        size_bytes = 0
         while start < end and size_bytes + read_bytes <= self._chunk_bytes:
             frames = await self._source.read(start, end, read_bytes)
-            piece = await self._objects.piece(frames, range(start, end))
+            piece = await self._objects.piece(frames, OffsetRange(start, end))
             if piece.has_holes and self._rejects_holes:
                 raise CompactedError
             pieces.append(piece)
-            start, size_bytes = piece.span.end_offset, size_bytes + len(piece.frames)
+            start = piece.span.end_offset
+            size_bytes += len(piece.frames)
         return pieces
 
 

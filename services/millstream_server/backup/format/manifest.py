@@ -2,6 +2,10 @@
 
 Its *entries* are sealed segments, chunks and gaps, in any order. A page of the archive is also a
 valid page of a backup, so the continuous backup can refer to it.
+
+A typical manifest has ``start_offset`` 0, ``log_start_offset`` 100 and ``end_offset`` 950. Sealed
+segments cover the offsets up to 899, and chunks the newest 50. The log has already deleted the
+first 100 records, which the backup keeps for its retention period.
 """
 
 from collections.abc import Sequence
@@ -16,9 +20,11 @@ from millstream_server.archive.manifests.format import (
     ObjectRef,
     PageRef,
     Span,
+    covers_exactly,
     decode,
     total_of,
 )
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.epochs import EpochStart
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
@@ -68,11 +74,22 @@ class OpenTransaction(NamedTuple):
     first_offset: int
 
 
-class Trim(NamedTuple):
+class LogTrim(NamedTuple):
     """The records below an offset were deleted from the log at or before a time."""
 
     offset: int
     time_ms: int
+
+
+class UnsharedRange(NamedTuple):
+    """Offsets at which the archive has lost objects. ``end_offset`` is exclusive."""
+
+    start_offset: int
+    end_offset: int
+
+    def overlaps(self, offsets: OffsetRange) -> bool:
+        """Return True if any of these offsets is in the range."""
+        return self.start_offset < offsets.stop and offsets.start < self.end_offset
 
 
 class EntryPage(Document, frozen=True, kw_only=True):
@@ -107,9 +124,9 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
     # The erasures up to this number have been applied.
     erasure: int = 0
     # When the records below ``log_start_offset`` were deleted, ascending.
-    trims: tuple[Trim, ...] = ()
-    # The start and end offsets at which the archive has lost objects, so that none may be shared.
-    unshared: tuple[tuple[int, int], ...] = ()
+    trims: tuple[LogTrim, ...] = ()
+    # No object of the archive may replace the entries at these offsets.
+    unshared: tuple[UnsharedRange, ...] = ()
 
     @property
     def spans(self) -> list[PageRef | Entry]:
@@ -122,17 +139,15 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
         return total_of(self.spans, self.start_offset, self.end_offset)
 
 
-def offsets_of(span: Span) -> range:
+def offsets_of(span: Span) -> OffsetRange:
     """Return the offsets that an entry or a page covers."""
-    return range(span.base_offset, span.end_offset)
+    return OffsetRange(span.base_offset, span.end_offset)
 
 
 def decode_manifest(data: bytes) -> Manifest:
     """Parse a manifest. Raises CorruptManifestError and NewerFormatError."""
     manifest = decode(data, Manifest)
-    spans = manifest.spans
-    starts = [*map(_BASE_OFFSET, spans), manifest.end_offset]
-    if starts != [manifest.start_offset, *(span.end_offset for span in spans)]:
+    if not covers_exactly(manifest.spans, manifest.start_offset, manifest.end_offset):
         raise CorruptManifestError("its entries do not cover its offsets")
     return manifest
 

@@ -29,6 +29,12 @@ def new_stem(sequence: int, random: Random) -> Stem:
     return stem._replace(token=f"{stem.token}{BACKUP}")
 
 
+def sequence_of(key: str) -> int:
+    """Return the sequence number in a name or a key, or 0 if it has none."""
+    stem = Stem.parse(key)
+    return stem.sequence if stem else 0
+
+
 def is_backup_object(name: str) -> bool:
     """Return True if an object belongs to a backup, and False if it belongs to the archive."""
     return BACKUP in name

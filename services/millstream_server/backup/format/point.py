@@ -116,7 +116,7 @@ def with_deleted_topics(
     return tuple(kept)
 
 
-class _Envelope(Document, frozen=True, kw_only=True):
+class _PointEnvelope(Document, frozen=True, kw_only=True):
     crc32c: int
     point: Raw
 
@@ -124,12 +124,12 @@ class _Envelope(Document, frozen=True, kw_only=True):
 def encode_point(point: Point) -> bytes:
     """Return the content of a point's object."""
     data = encode(point)
-    return encode(_Envelope(crc32c=google_crc32c.value(data), point=Raw(data)))
+    return encode(_PointEnvelope(crc32c=google_crc32c.value(data), point=Raw(data)))
 
 
 def decode_point(data: bytes) -> Point:
     """Parse a point. Raises CorruptManifestError and NewerFormatError."""
-    envelope = decode(data, _Envelope)
+    envelope = decode(data, _PointEnvelope)
     content = bytes(envelope.point)
     if google_crc32c.value(content) != envelope.crc32c:
         raise CorruptManifestError("its checksum does not match")

@@ -1,4 +1,10 @@
-"""Decides the metadata writes that turn an empty cluster into the cluster of a backup point."""
+"""Decides the metadata writes that turn an empty cluster into the cluster of a backup point.
+
+The first write stores the *origin*, which marks the import as begun. Then follow the end offsets,
+the credentials and ACLs, the topics, and the catalog of searches and alerts. The last write marks
+the import as complete. The records are not copied here: each partition gets a restore source, from
+which its replicas seed their logs.
+"""
 
 from collections.abc import Iterator
 from copy import deepcopy
@@ -47,7 +53,8 @@ class ClusterImport:
 
     def requests(self, image: Image) -> Iterator[controller_pb.ExecuteRequest]:
         """Yield the writes in order. After a failure, all of them can be executed again."""
-        request, origin = controller_pb.ExecuteRequest, self._origin(image)
+        request = controller_pb.ExecuteRequest
+        origin = self._origin(image)
         yield request(change_backups=pb.ChangeBackups(origin=origin))
         del origin.erasures[:]
         ends = [
@@ -79,7 +86,8 @@ class ClusterImport:
                 "not expire at once; `millstream cluster confirm-retention` undoes that"
             )
         topics = self.original.topics.values()
-        if names := sorted(topic.name for topic in topics if self._changes(topic)):
+        names = sorted(topic.name for topic in topics if self._changes(topic))
+        if names:
             yield (
                 f"retention.ms of {', '.join(names)} is extended by the backup's age; "
                 "`millstream topic alter-config` changes it"
@@ -87,7 +95,8 @@ class ClusterImport:
         for topic in topics:
             if topic.name != TRANSACTIONS_TOPIC:
                 yield from missed_partitions(topic, self._backups.get(topic.topic_id))
-        if names := sorted(self.original.catalog.destinations):
+        names = sorted(self.original.catalog.destinations)
+        if names:
             yield (
                 f"backups omit the URLs of alert destinations; enter {', '.join(names)} again with "
                 "`millstream alert destination create`"
@@ -104,14 +113,14 @@ class ClusterImport:
         return limits
 
     def _origin(self, image: Image) -> pb.RestoreOrigin:
-        url, root, point, time_ms = self._restore
+        point = self._restore.point
         return pb.RestoreOrigin(
-            url=url,
-            root=root,
+            url=self._restore.url,
+            root=self._restore.root,
             cluster_id=point.cluster_id,
             cut_ms=point.cut_ms,
             sequence=point.sequence,
-            time_ms=time_ms,
+            time_ms=self._restore.time_ms,
             next_producer_id=self.original.next_producer_id,
             retention=self._retention(),
             erasures=self._erasures(image),
@@ -133,7 +142,8 @@ class ClusterImport:
                 for topic_id in self._backups.keys() & set(erasure.topic_ids)
                 for partition in self._backups[topic_id].partitions
             )
-            erasure.pass_number, erasure.found = 1, False
+            erasure.pass_number = 1
+            erasure.found = False
             del erasure.reported_node_ids[:]
             erasure.are_replicas_clean = is_applied
             erasure.is_backup_clean = is_applied or not image.archive.archive_id
@@ -142,13 +152,17 @@ class ClusterImport:
 
 def _pieces(change: _Change) -> Iterator[_Change]:
     """Split the items of a change into changes that each fit into a Raft entry."""
-    piece, size_bytes = type(change)(), 0
+    piece = type(change)()
+    size_bytes = 0
     for field, items in change.ListFields():
-        for item in items if field.message_type else ():
+        if not field.message_type:
+            continue
+        for item in items:
             getattr(piece, field.name).append(item)
             size_bytes += item.ByteSize()
             if size_bytes >= _PIECE_BYTES:
                 yield piece
-                piece, size_bytes = type(change)(), 0
+                piece = type(change)()
+                size_bytes = 0
     if size_bytes:
         yield piece

@@ -45,14 +45,16 @@ def exported_image(data: bytes) -> Image:
 def extended_retention(limit: int, age: int) -> int:
     """Return a retention that lets the records of an old backup live as long after the restore as
     they would have lived after the cut. Both arguments have the same unit."""
-    return min(limit + age, _RETENTION_MAX) if 0 <= limit < age * _RETENTION_PARTS else limit
+    if 0 <= limit < age * _RETENTION_PARTS:
+        return min(limit + age, _RETENTION_MAX)
+    return limit
 
 
 def retention_changes(
     topic: TopicState, defaults: Mapping[str, str], age_ms: int
 ) -> dict[str, str]:
     """Return the settings that keep retention from deleting a topic's restored records."""
-    limit_ms = topic_config.settings(topic.configs, defaults).retention_limits[0]
+    limit_ms, _ = topic_config.settings(topic.configs, defaults).retention_limits
     if topic.internal or limit_ms is None:
         return {}
     extended_ms = extended_retention(limit_ms, age_ms)
@@ -62,7 +64,8 @@ def retention_changes(
 def missed_partitions(topic: TopicState, backup: TopicBackup | None) -> Iterator[str]:
     """Yield a warning if the last cut did not include all partitions of a topic."""
     current = sum(item.stale_since_ms is None for item in backup.partitions) if backup else 0
-    if missed := len(topic.partitions) - current:
+    missed = len(topic.partitions) - current
+    if missed:
         yield (
             f"the last backup missed {counted(missed, 'partition')} of {topic.name}, "
             "so some or all records there are missing"

@@ -1,4 +1,10 @@
-"""Decides which manifests the next point has. This module is pure."""
+"""Decides which manifests the next point has. This module is pure.
+
+Suppose that the previous point has the topics ``logs`` and ``old``, that ``old`` has since been
+deleted, and that partition 1 of ``logs`` has no leader. The next point has a new manifest for
+partition 0. It *carries* the other manifests over: that of partition 1 as stale, and those of
+``old`` until the backup's retention period is over.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -17,7 +17,7 @@ from millstream_server.backup.format.point import (
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import read_point_at
-from millstream_server.backup.rounds.progress import Checkpoint
+from millstream_server.backup.rounds.progress import RoundCheckpoint
 from millstream_server.backup.verification import verify
 from millstream_server.storage.model.log_key import LogKey
 
@@ -36,7 +36,7 @@ class Checkpoints:
         self._continues = f"{previous.sequence} {previous.cut_ms}".encode() if previous else b""
         self._keys: list[str] = []
 
-    async def load(self) -> Checkpoint:
+    async def load(self) -> RoundCheckpoint:
         """Return the manifests in the newest checkpoint that still have all their objects."""
         listing = self._store.objects(checkpoints_folder(self._root))
         found = sorted([(each.modified_ms, each.key) async for each in listing])
@@ -44,7 +44,7 @@ class Checkpoints:
         point = await self._read(self._keys[-1]) if self._keys else None
         continues, _, erasure_id = (point.metadata if point else b"").partition(b"/")
         if point is None or continues != self._continues:
-            return Checkpoint(b"", {})
+            return RoundCheckpoint(b"", {})
         problems = (await verify(self._loader, self._root, point, None)).problems
         incomplete = {problem.folder for problem in problems}
         backups = {
@@ -52,9 +52,9 @@ class Checkpoints:
             for folder, backup in point.partitions(self._root)
             if folder not in incomplete
         }
-        return Checkpoint(erasure_id, backups)
+        return RoundCheckpoint(erasure_id, backups)
 
-    async def save(self, checkpoint: Checkpoint) -> None:
+    async def save(self, checkpoint: RoundCheckpoint) -> None:
         """Replace the checkpoint."""
         topics = tuple(
             TopicBackup(name="", topic_id=key.topic_id.hex(), partitions=(backup,))
@@ -69,7 +69,8 @@ class Checkpoints:
         )
         key = f"{checkpoints_folder(self._root)}/{new_stem(self._sequence, self._random)}{POINT}"
         await self._store.put(key, encode_point(point))
-        replaced, self._keys = self._keys, [key]
+        replaced = self._keys
+        self._keys = [key]
         await self._store.delete(replaced)  # Any that remain are deleted as garbage.
 
     async def _read(self, key: str) -> Point | None:

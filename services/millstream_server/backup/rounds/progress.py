@@ -12,7 +12,7 @@ from millstream_server.backup.rounds.cut import Cut, CutPartition
 from millstream_server.storage.model.log_key import LogKey
 
 
-class Checkpoint(Struct, frozen=True):
+class RoundCheckpoint(Struct, frozen=True):
     """The manifests of an unfinished round."""
 
     # The id of the newest erasure. Manifests have only its number, which a clone can repeat.
@@ -43,7 +43,7 @@ class RoundProgress:
         """A number that grows whenever a copy fails at a higher offset than before."""
         return sum(self._failed_at.values())
 
-    def resume(self, checkpoint: Checkpoint) -> None:
+    def resume(self, checkpoint: RoundCheckpoint) -> None:
         """Offer the manifests of an interrupted round to the copies."""
         self._checkpointed = dict(checkpoint.backups)
         self._erasure_id = checkpoint.erasure_id
@@ -74,11 +74,11 @@ class RoundProgress:
         """Return the manifest of an interrupted round, until a copy has succeeded."""
         return self._checkpointed.get(key)
 
-    def checkpoint(self) -> Checkpoint:
+    def checkpoint(self) -> RoundCheckpoint:
         """Return the manifests that differ from those of the previous point."""
         backups = self._newest | self._checkpointed
         changed = {key: backups[key] for key in backups if self._has_progress(key)}
-        return Checkpoint(self._erasure_id, changed)
+        return RoundCheckpoint(self._erasure_id, changed)
 
     def backlog_bytes(self, key: LogKey, partition: CutPartition) -> int:
         """Estimate the size of the records that remain to be copied."""
@@ -88,7 +88,11 @@ class RoundProgress:
 
     def check_skippable(self, cut: Cut, problems: Mapping[LogKey, str], *, is_last: bool) -> None:
         """Raise ServiceError unless a point may lack the newest records of these partitions.
-        ``is_last`` is True if no further attempt follows."""
+        ``is_last`` is True if no further attempt follows.
+
+        A skipped partition keeps its previous manifest. That is not allowed if it may have
+        committed a transaction since then, because the point would split the transaction.
+        """
         partitions = cut.partitions()
         for key, problem in problems.items():
             topic, partition = partitions[key]

@@ -1,4 +1,12 @@
-"""Takes a cut, has its partitions copied, and assembles the next backup point."""
+"""Takes a cut, has its partitions copied, and assembles the next backup point.
+
+An attempt takes two cuts. Suppose that one partition is 1 GiB ahead of its backup, and the others a
+few KiB. The first cut is not final, and only the large partition is copied up to it, in steps of
+64 MiB. The final cut is consistent across partitions, and delays sealing and compaction. All
+partitions are copied up to it, which now takes little time.
+
+A failed attempt is retried with new cuts, and continues from the manifests that it has written.
+"""
 
 import asyncio
 from collections import deque
@@ -25,6 +33,7 @@ _STEP_BYTES = 64 * 1024 * 1024
 _STEPS_PER_CHECKPOINT = 18
 # The pauses between attempts, which together outlast a failover.
 _PAUSES_S = (0.1, 0.4, 1.0, 2.0, 4.0, 4.0, 4.0)
+# No retry can help with these reasons.
 _FINAL = (Reason.UNSUPPORTED, Reason.PERMISSION_DENIED, Reason.UNAUTHENTICATED)
 
 
@@ -62,7 +71,9 @@ class CopyTask(Struct, frozen=True):
 
 #: Runs the copier, and returns each task's result or the reason why its log could not be copied.
 #: An exception other than ServiceError fails the round at once.
-Copy = Callable[[Cut, Sequence[CopyTask]], Awaitable[Mapping[LogKey, PartitionBackup | str]]]
+RunCopyTasks = Callable[
+    [Cut, Sequence[CopyTask]], Awaitable[Mapping[LogKey, PartitionBackup | str]]
+]
 
 
 class RoundResult(NamedTuple):
@@ -80,7 +91,7 @@ class Round:
     def __init__(
         self,
         cuts: Cuts,
-        copy: Copy,
+        copy: RunCopyTasks,
         previous: Point | None,
         *,
         sequence: int,
@@ -141,6 +152,7 @@ class Round:
             if key not in problems
             and (cut.is_final or progress.backlog_bytes(key, each) >= _BACKLOG_BYTES)
         )
+        # How far the copies of several steps have got.
         ends: dict[LogKey, int] = {}
         while waiting:
             tasks = []
@@ -180,7 +192,14 @@ class Round:
     async def _point(self, cut: Cut, copied: Mapping[LogKey, PartitionBackup]) -> Point:
         assembly = PointAssembly(self._previous, cut, copied, self._lost, self._retention_ms)
         tasks = [
-            CopyTask(each.key, each.topic, each.backup, None, each.lost, each.is_deleted)
+            CopyTask(
+                each.key,
+                each.topic,
+                each.backup,
+                leader_id=None,
+                lost=each.lost,
+                is_deleted=each.is_deleted,
+            )
             for each in assembly.carried
         ]
         results = await self._copy(cut, tasks) if tasks else {}

@@ -1,6 +1,10 @@
 """Stops a separate backup before it discards records that the cluster lacks.
 
-``backup/divergence.py`` explains the rules.
+Suppose that a cluster's data folders were rolled back to Monday, and that the newest point is from
+Tuesday. The cluster has no record of that point, so the guard compares it with the cluster: first
+its topic ids and erasure ids with those of a cut, and then each manifest with its log. The first
+manifest with Tuesday's records fails the run. With ``force``, the guard only collects the names of
+such partitions, and they are copied again. ``backup/divergence.py`` has the rules.
 """
 
 from collections import defaultdict
@@ -11,7 +15,7 @@ from msgspec.structs import replace
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.divergence import (
-    Agreement,
+    LogAgreement,
     has_lost_records,
 )
 from millstream_server.backup.format.point import PartitionBackup, Point, backups_by_key
@@ -56,15 +60,15 @@ class DivergenceGuard:
         self._previous = backups_by_key(published[-1] if published else None)
         # A run records its point only after it has checked all others.
         is_recorded = bool(published) and published[-1].cut_ms == recorded_cut_ms
-        self._unrecorded = [
-            point for point in published if not is_recorded and point.cut_ms != recorded_cut_ms
-        ]
+        self._unrecorded: list[Point] = []
+        if not is_recorded:
+            self._unrecorded = [point for point in published if point.cut_ms != recorded_cut_ms]
         self._unchecked: defaultdict[LogKey, list[PartitionBackup]] = defaultdict(list)
         for point in self._unrecorded:
             for key, backup in backups_by_key(point).items():
                 self._unchecked[key].append(backup)
         # The results for the manifests of the previous point.
-        self._agreements: dict[LogKey, Agreement] = {}
+        self._agreements: dict[LogKey, LogAgreement] = {}
         #: The topics and partitions whose records ``force`` has discarded.
         self.discarded: set[str] = set()
 
@@ -90,7 +94,7 @@ class DivergenceGuard:
             self._discard(name)
         for backup in dict.fromkeys(self._unchecked[key]):
             agreement = await self._comparison.compare(folder, backup, source)
-            if agreement is Agreement.DIVERGED:
+            if agreement is LogAgreement.DIVERGED:
                 self._discard(name)
             if backup == previous:
                 self._agreements[key] = agreement
@@ -101,9 +105,9 @@ class DivergenceGuard:
         if newest is None or newest != self._previous.get(key):
             return newest
         agreement = self._agreements.get(key)
-        if agreement is Agreement.DIVERGED:
+        if agreement is LogAgreement.DIVERGED:
             return None
-        if agreement is Agreement.UNKNOWN:
+        if agreement is LogAgreement.UNKNOWN:
             return replace(newest, recopied_ms=None)  # A compacted log is then copied as a whole.
         return newest
 

@@ -18,13 +18,13 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import orphaned_sequences
 from millstream_server.backup.points import published_names, read_published
 from millstream_server.backup.separate.client import BackupClient
+from millstream_server.backup.separate.concurrency import for_each
 from millstream_server.backup.separate.guard import DivergenceGuard
-from millstream_server.backup.separate.partitions import for_each
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.storage.model.log_key import LogKey
 
 
-class Discards(Struct, frozen=True):
+class ForcedDiscards(Struct, frozen=True):
     """The records that a backup with ``force`` would discard."""
 
     # The topics and partitions that have records which the cluster lacks.
@@ -36,7 +36,7 @@ class Discards(Struct, frozen=True):
 
 async def find_discards(
     client: BackupClient, destination: pb.BeginBackupResponse, store: ObjectStore
-) -> Discards:
+) -> ForcedDiscards:
     """Return all differences. Also raises ServiceError, and DivergedBackupError for a difference
     that ``force`` does not override."""
     root = destination.root
@@ -46,14 +46,14 @@ async def find_discards(
     else:
         has_orphans = bool(await orphaned_sequences(store, root))
     if not published:
-        return Discards([], [], has_orphans)
+        return ForcedDiscards([], [], has_orphans)
     recorded_ms = destination.cut_ms
     if destination.is_continuous:  # Its driver continues only the points that it has recorded.
         recorded_ms = published[-1].cut_ms
     comparison = LogComparison(BackupLoader(store), asyncio.to_thread)
     guard = DivergenceGuard(comparison, published, recorded_ms, force=True)
     unchecked = await check_cluster(client, guard, root)
-    return Discards(sorted(guard.discarded), unchecked, has_orphans)
+    return ForcedDiscards(sorted(guard.discarded), unchecked, has_orphans)
 
 
 async def readable_points(store: ObjectStore, root: str, names: Sequence[str]) -> list[Point]:

@@ -23,6 +23,7 @@ from millstream_server.archive.store.errors import CorruptSourceError
 from millstream_server.archive.store.interface import FilePart, ObjectStore
 from millstream_server.backup.separate.client import BackupClient
 from millstream_server.backup.source import LogState, TrimmedError
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.runtime.system.production import SystemFile
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.log_key import LogKey
@@ -53,21 +54,25 @@ class RemoteLog:
 
     async def read(self, start_offset: int, end_offset: int, bytes_max: int) -> bytes:
         """Return stored batches."""
-        offsets = range(start_offset, end_offset)
+        offsets = OffsetRange(start_offset, end_offset)
         return await self._read(pb.CAPTURED_PART_BATCHES, offsets, max_bytes=bytes_max)
 
     async def aborted(self, start_offset: int, end_offset: int) -> Sequence[AbortedTransaction]:
         """Return the aborted transactions that overlap a range."""
-        data = await self._read(pb.CAPTURED_PART_ABORTED, range(start_offset, end_offset))
+        data = await self._read(pb.CAPTURED_PART_ABORTED, OffsetRange(start_offset, end_offset))
         return json.decode(data, type=list[AbortedTransaction])
 
-    async def sealed(self, start_offset: int, end_offset: int) -> Sequence[range]:
+    async def sealed(self, start_offset: int, end_offset: int) -> Sequence[OffsetRange]:
         """Return the offsets of the sealed segments within a range, including archived ones."""
-        data = await self._read(pb.CAPTURED_PART_SEALED_RANGES, range(start_offset, end_offset))
-        return [range(*bounds) for bounds in json.decode(data, type=list[tuple[int, int]])]
+        data = await self._read(
+            pb.CAPTURED_PART_SEALED_RANGES, OffsetRange(start_offset, end_offset)
+        )
+        return [
+            OffsetRange(start, end) for start, end in json.decode(data, type=list[tuple[int, int]])
+        ]
 
     async def copy_sealed(
-        self, offsets: range, store: ObjectStore, folder: PartitionFolder, stem: Stem
+        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: Stem
     ) -> ArchivedSegment | None:
         """Copy the files of a sealed segment. Returns None if they have been replaced."""
         data = await self._read(pb.CAPTURED_PART_SEALED_ENTRY, offsets)
@@ -76,36 +81,44 @@ class RemoteLog:
             return None
         copies = {}
         for field, suffix in _SUFFIXES.items():
-            if (original := getattr(entry, field)) is not None:
-                ref = copies[field] = replace(original, name=f"{stem}{suffix}")
-                try:
-                    await self._copy_file(offsets, suffix, ref, store, folder.key(ref.name))
-                except CorruptSourceError:
-                    return None
+            original = getattr(entry, field)
+            if original is None:
+                continue
+            ref = replace(original, name=f"{stem}{suffix}")
+            try:
+                await self._copy_file(offsets, suffix, ref, store, folder.key(ref.name))
+            except CorruptSourceError:
+                return None
+            copies[field] = ref
         return replace(entry, **copies)
 
     async def _copy_file(
-        self, offsets: range, suffix: str, ref: ObjectRef, store: ObjectStore, key: str
+        self, offsets: OffsetRange, suffix: str, ref: ObjectRef, store: ObjectStore, key: str
     ) -> None:
         """The upload compares the size and the checksum."""
         with TemporaryFile() as temporary:
-            file, position = SystemFile(temporary.fileno()), 0
+            file = SystemFile(temporary.fileno())
+            position = 0
             while position < ref.size_bytes:
                 wanted = {"suffix": suffix, "position": position, "max_bytes": _READ_BYTES}
-                if not (data := await self._read(pb.CAPTURED_PART_SEALED_FILE, offsets, **wanted)):
+                data = await self._read(pb.CAPTURED_PART_SEALED_FILE, offsets, **wanted)
+                if not data:
                     break
                 await asyncio.to_thread(file.write, position, (data,))
                 position += len(data)
             await store.upload(key, [FilePart(file, ref.size_bytes, ref.crc32c)])
 
-    async def _read(self, part: pb.CapturedPart.ValueType, offsets: range, **fields: Any) -> bytes:
+    async def _read(
+        self, part: pb.CapturedPart.ValueType, offsets: OffsetRange, **fields: Any
+    ) -> bytes:
         request = pb.ReadCapturedLogRequest(
             log=self._log, part=part, start_offset=offsets.start, end_offset=offsets.stop, **fields
         )
         try:
             data: bytes = (await self._client.ask_leader(self._leader_id, request)).data
         except ServiceError as error:
-            if start_offset := error.metadata.get("log_start_offset"):
+            start_offset = error.metadata.get("log_start_offset")
+            if start_offset:
                 raise TrimmedError(int(start_offset)) from None
             raise
         return data

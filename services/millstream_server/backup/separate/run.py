@@ -1,4 +1,10 @@
-"""One run of ``millstream backup URL``."""
+"""One run of ``millstream backup URL``.
+
+A run takes a ticket with the next sequence number, say 8, and checks that point 7 is an earlier
+state of this cluster. It then runs a round, in which it reads the logs over gRPC, and publishes
+point 8. It deletes all that neither of the two points needs, and records the backup in the cluster.
+If another run publishes a point meanwhile, this one begins again.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -16,7 +22,7 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.backup.comparison import LogComparison
-from millstream_server.backup.copying.copier import Copier, Rewrite
+from millstream_server.backup.copying.copier import Copier, RewriteSegment
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.names import published_folder
 from millstream_server.backup.format.point import PartitionBackup, Point
@@ -36,6 +42,7 @@ from millstream_server.backup.rounds.checkpoints import Checkpoints
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.rounds.round import CopyTask, Round
 from millstream_server.backup.separate.client import BackupClient
+from millstream_server.backup.separate.concurrency import for_each
 from millstream_server.backup.separate.guard import (
     DivergedBackupError,
     DivergenceGuard,
@@ -48,9 +55,8 @@ from millstream_server.backup.separate.inspection import (
     readable_points,
 )
 from millstream_server.backup.separate.locked_garbage import collect_beside_locked
-from millstream_server.backup.separate.partitions import for_each
 from millstream_server.backup.separate.remote_log import RemoteLog
-from millstream_server.backup.separate.tickets import Ticket
+from millstream_server.backup.separate.tickets import RunTicket
 from millstream_server.backup.verification import Problem, verify
 from millstream_server.erasure.offsets import Erasure
 from millstream_server.runtime.system.backoff import Backoff
@@ -63,7 +69,7 @@ _FIRST_PAUSE_MS = 50
 _PAUSE_MS_MAX = 6_400
 
 
-class Outcome(NamedTuple):
+class SeparateBackupResult(NamedTuple):
     """A published point, and why it lacks the newest records of some partitions."""
 
     point: Point
@@ -89,7 +95,7 @@ class SeparateBackup:
         destination: pb.BeginBackupResponse,
         store: ObjectStore,
         random: Random,
-        rewrite: Rewrite,
+        rewrite: RewriteSegment,
         *,
         force: bool = False,
     ) -> None:
@@ -103,12 +109,12 @@ class SeparateBackup:
         self._loader = BackupLoader(store)
         self._copier = Copier(self._loader, asyncio.to_thread, random, rewrite)
         self._comparison = LogComparison(self._loader, asyncio.to_thread)
-        self._ticket = Ticket(store, destination.root, random)
+        self._ticket = RunTicket(store, destination.root, random)
         self._guard = self._guard_of([])
         self._erasures: Sequence[Erasure] = ()
         self._orphaned: set[int] = set()
 
-    async def run(self, corrupt: Sequence[Problem] = ()) -> Outcome:
+    async def run(self, corrupt: Sequence[Problem] = ()) -> SeparateBackupResult:
         """Publish a new point without missing or ``corrupt`` objects, and delete the garbage.
         Raises DivergedBackupError, OrphanedObjectsError, ServiceError and StoreError."""
         self._orphaned = await orphaned_sequences(self._store, self._root)
@@ -134,7 +140,7 @@ class SeparateBackup:
                 names = (await find_discards(self._client, self._destination, self._store)).names
         return DivergedBackupError(lacked_records(names)) if names else first
 
-    async def _attempt(self, corrupt: Sequence[Problem]) -> Outcome | None:
+    async def _attempt(self, corrupt: Sequence[Problem]) -> SeparateBackupResult | None:
         """Return None if a rival has appeared. The ticket then stays, like that of a killed run."""
         previous = await self._ticket.take(above=max(self._orphaned, default=0))
         try:
@@ -169,7 +175,7 @@ class SeparateBackup:
         await self._client.finish(
             self._destination.url, complete_ms, cut.erasure if is_clean else 0
         )
-        return Outcome(
+        return SeparateBackupResult(
             point,
             problems,
             lost=list(lost.values()),

@@ -9,8 +9,9 @@ from tempfile import TemporaryDirectory
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import INDEX, OUTLINE, PARQUET, PartitionFolder, Stem
 from millstream_server.archive.segment_upload import SegmentUpload
-from millstream_server.backup.copying.copier import Rewrite
+from millstream_server.backup.copying.copier import RewriteSegment
 from millstream_server.backup.loader import BackupLoader
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.jobs import Failed, RewriteJob, SealedPaths, SealedSource
@@ -19,7 +20,7 @@ from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import walk_headers
 
 
-def local_rewriter(loader: BackupLoader) -> Rewrite:
+def local_rewriter(loader: BackupLoader) -> RewriteSegment:
     """Return a rewrite for the copier, which raises StoreError, StorageError and OSError."""
     return partial(_rewrite, loader)
 
@@ -31,16 +32,18 @@ async def _rewrite(
     erased: ErasedOffsets,
     stem: Stem,
 ) -> ArchivedSegment:
-    offsets = range(segment.base_offset, segment.end_offset)
+    offsets = OffsetRange(segment.base_offset, segment.end_offset)
     upload = SegmentUpload(stem, offsets, segment.epochs, await loader.aborted(folder, segment))
     files = SystemFiles()
     with TemporaryDirectory(prefix="millstream-backup-") as scratch, closing(upload):
-        old, new = _paths(f"{scratch}/old"), _paths(f"{scratch}/new")
+        old = _paths(f"{scratch}/old")
+        new = _paths(f"{scratch}/new")
         for ref, path in ((segment.outline, old.outline), (segment.parquet, old.parquet)):
             with closing(files.open(path, create=True)) as file:
                 async for data in loader.content(folder, ref):
                     await asyncio.to_thread(file.write, file.size(), (data,))
-        if failed := await asyncio.to_thread(_erase, old, new, offsets, erased):
+        failed = await asyncio.to_thread(_erase, old, new, offsets, erased)
+        if failed is not None:
             key = folder.key(segment.parquet.name)
             raise StorageError(f"{key} cannot be rewritten in {scratch}: {failed.message}")
         entry = await asyncio.to_thread(upload.open, OpenFiles(files, kept_max=0), new)
@@ -53,7 +56,7 @@ def _paths(stem: str) -> SealedPaths:
 
 
 def _erase(
-    old: SealedPaths, new: SealedPaths, offsets: range, erased: ErasedOffsets
+    old: SealedPaths, new: SealedPaths, offsets: OffsetRange, erased: ErasedOffsets
 ) -> Failed | None:
     # Most backups rewrite nothing, and need not wait for pyarrow.
     from millstream_server.sealing.worker.run import run_job

@@ -11,15 +11,14 @@ most one of two rivals succeeds.
 
 from random import Random
 
-from millstream_server.archive.manifests.names import Stem
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.backup.format.names import new_stem, tickets_folder
+from millstream_server.backup.format.names import new_stem, sequence_of, tickets_folder
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import delete_unless_locked
 from millstream_server.backup.points import newest_point, published_names
 
 
-class Ticket:
+class RunTicket:
     """One run's ticket. The methods raise StoreError."""
 
     def __init__(self, store: ObjectStore, root: str, random: Random) -> None:
@@ -38,7 +37,8 @@ class Ticket:
         run continues."""
         while True:
             names = await published_names(self._store, self._root)
-            self.sequence = 1 + max([above, *map(_sequence, [*names, *await self._tickets()])])
+            tickets = await self._tickets()
+            self.sequence = 1 + max([above, *map(sequence_of, [*names, *tickets])])
             self._key = f"{self._folder}/{new_stem(self.sequence, self._random)}.ticket"
             await self._store.put(self._key, b"\n")
             self.earlier_names = await published_names(self._store, self._root)
@@ -62,7 +62,7 @@ class Ticket:
         await self.withdraw()
         newest = await newest_point(self._store, self._root)
         tickets = [key for key in await self._tickets() if key != self._key]
-        if newest is None or any(_sequence(key) >= newest.sequence for key in tickets):
+        if newest is None or any(sequence_of(key) >= newest.sequence for key in tickets):
             return None
         await delete_unless_locked(self._store, tickets)
         # Another run may have exchanged its ticket for a point just before the listing.
@@ -70,9 +70,4 @@ class Ticket:
 
     async def _tickets(self) -> list[str]:
         listing = self._store.objects(self._folder)
-        return [listed.key async for listed in listing if _sequence(listed.key)]
-
-
-def _sequence(key: str) -> int:
-    stem = Stem.parse(key)
-    return stem.sequence if stem else 0
+        return [listed.key async for listed in listing if sequence_of(listed.key)]

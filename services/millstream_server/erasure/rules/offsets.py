@@ -1,7 +1,13 @@
-"""Decides which offsets a scan reads, and which ones an erasure drops unseen."""
+"""Decides which offsets a scan reads, and which ones an erasure drops unseen.
+
+Set-aside segments need care, because a rollback repeats offsets and leader epochs. Suppose that
+such a segment has a match at offset 50 in epoch 2, and that the log has an innocent record with the
+same numbers. ``divide_set_aside`` keeps that match apart, so it is erased only from the segment.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 
+from millstream_server.erasure.offset_ranges import OffsetRange, uncovered
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.storage.model.aborted import AbortedIndex
 
@@ -9,59 +15,58 @@ from millstream_server.storage.model.aborted import AbortedIndex
 _BRIDGED_OFFSETS = 4096
 
 
-def bridged(ranges: Iterable[range]) -> list[range]:
+def bridged(ranges: Iterable[OffsetRange]) -> list[OffsetRange]:
     """Return few ascending ranges that include the given ones."""
-    merged: list[range] = []
+    merged: list[OffsetRange] = []
     for each in sorted(ranges, key=lambda each: each.start):
         if merged and each.start <= merged[-1].stop + _BRIDGED_OFFSETS:
-            merged[-1] = range(merged[-1].start, max(each.stop, merged[-1].stop))
+            merged[-1] = OffsetRange(merged[-1].start, max(each.stop, merged[-1].stop))
         else:
             merged.append(each)
     return merged
 
 
-def intersections(offsets: range, ranges: Sequence[range] | None) -> list[range]:
+def intersections(offsets: OffsetRange, ranges: Sequence[OffsetRange] | None) -> list[OffsetRange]:
     """Return the parts of some offsets that lie in the ranges. None stands for all offsets."""
     parts = (
-        range(max(offsets.start, each.start), min(offsets.stop, each.stop))
+        OffsetRange(max(offsets.start, each.start), min(offsets.stop, each.stop))
         for each in ([offsets] if ranges is None else ranges)
     )
     return [part for part in parts if part]
 
 
-def aborted_offsets(index: AbortedIndex, offsets: range) -> list[range]:
+def aborted_offsets(index: AbortedIndex, offsets: OffsetRange) -> list[OffsetRange]:
     """Return few ranges that include the aborted records among some offsets."""
     transactions = index.between(offsets.start, offsets.stop)
-    ranges = [range(each.first_offset, each.marker_offset) for each in transactions]
+    ranges = [OffsetRange(each.first_offset, each.marker_offset) for each in transactions]
     return bridged(intersections(offsets, ranges))
 
 
-def unscanned_offsets(covered: Sequence[range], start_offset: int) -> list[range]:
+def unscanned_offsets(covered: Sequence[OffsetRange], start_offset: int) -> list[OffsetRange]:
     """Return the offsets below the log start offset that no entry of the backup has covered.
     ``covered`` is in ascending order."""
-    starts = [0, *(each.stop for each in covered)]
-    ends = [*(each.start for each in covered), start_offset]
-    return list(filter(None, map(range, starts, ends)))
+    return uncovered(OffsetRange(0, start_offset), covered)
 
 
 def names_other_records(
     runs: Iterable[ErasedRun],
-    log_offsets: range,
+    log_offsets: OffsetRange,
     epoch_of: Callable[[int], int | None],
     own: ErasedOffsets,
 ) -> bool:
     """Return True if erasing set-aside records would also erase records of the log that are not
     among its ``own`` matches."""
     return any(
-        epoch_of(offset) == epoch and not own.within(offset, offset + 1, epoch)
-        for start, end, epoch in runs
-        for offset in range(max(start, log_offsets.start), min(end, log_offsets.stop))
+        epoch_of(offset) == run.leader_epoch
+        and not own.within(offset, offset + 1, run.leader_epoch)
+        for run in runs
+        for offset in range(max(run.start, log_offsets.start), min(run.end, log_offsets.stop))
     )
 
 
 def divide_set_aside(
     runs: Iterable[ErasedRun],
-    log_offsets: range,
+    log_offsets: OffsetRange,
     epoch_of: Callable[[int], int | None],
     own: ErasedOffsets,
     leader_epoch: int,

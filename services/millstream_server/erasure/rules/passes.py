@@ -1,4 +1,9 @@
-"""Decides when a broker runs a pass of an erasure, and when it may wipe a replica."""
+"""Decides when a broker runs a pass of an erasure, and when it may wipe a replica.
+
+Suppose that broker 1 finishes the first pass, and then receives a new replica from broker 2, which
+has not. Broker 1 has the erased records again, and finds them in the second pass. The replicas are
+clean only after a third pass, in which no broker finds anything.
+"""
 
 from collections.abc import Iterable
 
@@ -6,6 +11,7 @@ from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_protocol.v1.broker_erasure_service_pb2 import CompareLogResponse
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.log_key import LogKey
 
@@ -41,13 +47,16 @@ def remaining_replicas(
     erasure: Erasure, image: Image, node_id: int, progress: PassProgress
 ) -> list[tuple[TopicState, LogKey]]:
     """Return a broker's replicas that were not wiped in their current leader epochs."""
-    return [
-        (topic, LogKey(topic.topic_id, number))
-        for topic in filter(None, map(image.topics.get, erasure.topic_ids))
-        for number, state in enumerate(topic.partitions)
-        if node_id in state.replicas
-        and progress.wiped.get(LogKey(topic.topic_id, number)) != state.leader_epoch
-    ]
+    remaining = []
+    for topic_id in erasure.topic_ids:
+        topic = image.topics.get(topic_id)
+        if topic is None:
+            continue
+        for number, state in enumerate(topic.partitions):
+            key = LogKey(topic_id, number)
+            if node_id in state.replicas and progress.wiped.get(key) != state.leader_epoch:
+                remaining.append((topic, key))
+    return remaining
 
 
 def has_former_replica(
@@ -59,7 +68,7 @@ def has_former_replica(
     return any(state is None or node_id not in state.replicas for state in states)
 
 
-def is_reconciled(follower: range, leader: CompareLogResponse, erased: ErasedOffsets) -> bool:
+def is_reconciled(follower: OffsetRange, leader: CompareLogResponse, erased: ErasedOffsets) -> bool:
     """Return True if a follower with these offsets may be wiped.
 
     The leader has not scanned records that it lacks, so the follower must have deleted them. Nor

@@ -11,6 +11,7 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
     DescribeErasingResponse,
     FindMatchesResponse,
 )
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import PartitionId, is_set_aside_id
 from millstream_server.erasure.rules.samples import SAMPLES_MAX
 from millstream_server.erasure.rules.selection import Target
@@ -55,7 +56,12 @@ def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
 def add_matches(
     summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse, *, anywhere: bool
 ) -> None:
-    """Add a partition's matches to a plan. Raises ServiceError if its leader ignored the reach."""
+    """Add a partition's matches to a plan. Raises ServiceError if its leader ignored the reach.
+
+    A broker of version 0.4.0 ignores ``anywhere``, and returns no count of further records. The
+    missing count makes both the planning broker and the command reject the plan. ``Erase`` repeats
+    the field, so that an older broker rejects it for any client.
+    """
     if not found.HasField("further_record_count"):
         if anywhere:
             raise ServiceError(
@@ -120,9 +126,11 @@ def without_dropped(
 ) -> pb.ErasedRecords:
     """Return the unscanned ranges that earlier erasures have not dropped completely. A deleted
     offset is never written again, so leader epochs do not matter."""
-    dropped: defaultdict[PartitionId, list[range]] = defaultdict(list)
+    dropped: defaultdict[PartitionId, list[OffsetRange]] = defaultdict(list)
     for each in earlier:
-        dropped[each.topic_id, each.partition].append(range(each.start_offset, each.end_offset))
+        dropped[each.topic_id, each.partition].append(
+            OffsetRange(each.start_offset, each.end_offset)
+        )
     remaining = pb.ErasedRecords()
     for each in records.unscanned:
         offset = each.start_offset

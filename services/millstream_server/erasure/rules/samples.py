@@ -12,8 +12,10 @@ _SAMPLE_HEADER_LENGTH_MAX = 100
 def shortened(hit: SearchHit) -> SearchHit:
     """Return a sample with the beginnings of a record's key, value and headers."""
     sample = SearchHit(topic=hit.topic)
-    whole, short = hit.record, sample.record
-    short.partition, short.offset = whole.partition, whole.offset
+    whole = hit.record
+    short = sample.record
+    short.partition = whole.partition
+    short.offset = whole.offset
     short.timestamp_ms = whole.timestamp_ms
     short.value_text = whole.value.decode(errors="replace")[:_SAMPLE_LENGTH_MAX]
     if whole.HasField("key"):

@@ -36,7 +36,8 @@ def select_targets(
     ]
     names = {target.name for target in selected}
     for entry in entries:
-        if (topic := image.topic(entry)) is not None and topic.internal:
+        topic = image.topic(entry)
+        if topic is not None and topic.internal:
             raise ServiceError(Reason.INTERNAL_TOPIC, f"cannot erase from internal topic {entry}")
         if entry not in names and not any(map(Scope([entry], log_topics).includes_name, names)):
             permitted = " that you may read and delete" if access.enforced else ""

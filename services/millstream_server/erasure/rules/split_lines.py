@@ -1,8 +1,15 @@
-"""Groups the pieces of split lines into portions that fit into memory, and judges the lines."""
+"""Groups the pieces of split lines into portions that fit into memory, and judges the lines.
+
+A long line is stored as several records, its *pieces*, and the text to erase may lie across two of
+them. A worker therefore joins the pieces. If a line of the pieces A, B, C and D is too long for
+that, it is examined in *windows* that overlap by one piece, such as ABC and CD. A term holds if it
+matches any window, and a matching line is erased with all its pieces.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedRun
 from millstream_server.erasure.rules.offsets import bridged
 from millstream_server.search.language.erasure_query import ErasureQuery, Reach
@@ -26,10 +33,10 @@ class Piece(NamedTuple):
 Window = list[Piece]
 
 
-def nearby_offsets(pieces: Iterable[Piece]) -> list[range]:
+def nearby_offsets(pieces: Iterable[Piece]) -> list[OffsetRange]:
     """Return the offsets at which the lines of some pieces may have further pieces."""
     return bridged(
-        range(max(0, piece.offset - _NEARBY_OFFSETS), piece.offset + _NEARBY_OFFSETS)
+        OffsetRange(max(0, piece.offset - _NEARBY_OFFSETS), piece.offset + _NEARBY_OFFSETS)
         for piece in pieces
     )
 

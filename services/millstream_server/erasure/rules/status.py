@@ -1,4 +1,9 @@
-"""Decides whether an erasure is complete, and what it waits for."""
+"""Decides whether an erasure is complete, and what it waits for.
+
+An erasure that has found values in the alert topics needs a second erasure, its follow-up. Users
+see both as one: if erasure 4 is the follow-up of erasure 3, only 3 has a status, and it is complete
+once the replicas and the backup are clean of both.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -34,7 +39,8 @@ def numbers_of(image: Image, number: int) -> list[int]:
 
 def _status(parts: Sequence[Erasure], image: Image, brokers: _Brokers) -> pb.ErasureStatus:
     """``parts`` has an erasure and its follow-up, if there is one."""
-    erasure, backups = parts[0], image.backups
+    erasure = parts[0]
+    backups = image.backups
     topics = [image.topics[each] for each in erasure.topic_ids if each in image.topics]
     ids = set(erasure.topic_ids)
     deleted = {each.name for each in backups.former_topics if each.topic_id in ids}

@@ -2,12 +2,12 @@
 
 import pytest
 
-from millstream_server.archive.usability import Usability
+from millstream_server.archive.usability import UsabilityTracker
 
 
 def reports(outage, first_check_s=0, hangs=False):
     """Return a broker's report for each second."""
-    usability, due_s, found = Usability(30), first_check_s, []
+    usability, due_s, found = UsabilityTracker(30), first_check_s, []
     for now_s in range(600):
         usable = now_s not in outage
         if now_s >= due_s and (usable or not hangs):

@@ -8,7 +8,7 @@ from millstream_server.backup.format.names import checkpoints_folder
 from millstream_server.backup.format.point import PartitionBackup, Point
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.rounds.checkpoints import Checkpoints
-from millstream_server.backup.rounds.progress import Checkpoint
+from millstream_server.backup.rounds.progress import RoundCheckpoint
 from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.manifests import FOLDER
 from tests.fakes.memory_store import MemoryStore
@@ -28,7 +28,7 @@ BACKUP = PartitionBackup(
     is_partial=True,
 )
 # A random id may contain the separator.
-CHECKPOINT = Checkpoint(
+CHECKPOINT = RoundCheckpoint(
     b"\x00id/of erasure\xff", {LogKey(FOLDER.topic_id, FOLDER.partition): BACKUP}
 )
 

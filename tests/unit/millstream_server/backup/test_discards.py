@@ -7,7 +7,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.orphans import orphaned_sequences
 from millstream_server.backup.points import NoSingleBackupError, find_backup
 from millstream_server.backup.separate.guard import DivergedBackupError, OrphanedObjectsError
-from millstream_server.backup.separate.inspection import Discards, find_discards
+from millstream_server.backup.separate.inspection import ForcedDiscards, find_discards
 from tests.fakes.backed_up_cluster import ROOT, BackedUpCluster, restored_values
 from tests.fakes.memory_store import MemoryStore
 
@@ -102,8 +102,8 @@ async def test_a_rejection_and_a_preview_name_everything_that_force_discards(clu
 async def test_a_preview_finds_lost_records_or_says_that_it_cannot(cluster, store, is_continuous):
     destination = cluster.destination
     destination.is_continuous = is_continuous
-    assert await find_discards(cluster, destination, store) == Discards([], [], False)
+    assert await find_discards(cluster, destination, store) == ForcedDiscards([], [], False)
     cluster.truncate(1)
-    assert await find_discards(cluster, destination, store) == Discards(["logs:0"], [], False)
+    assert await find_discards(cluster, destination, store) == ForcedDiscards(["logs:0"], [], False)
     cluster.has_leader = False
-    assert await find_discards(cluster, destination, store) == Discards([], ["logs:0"], False)
+    assert await find_discards(cluster, destination, store) == ForcedDiscards([], ["logs:0"], False)

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from millstream.record import parse_header
 from millstream_server.backup import divergence
-from millstream_server.backup.divergence import Agreement
+from millstream_server.backup.divergence import LogAgreement
 from millstream_server.backup.separate.foreign_metadata import foreign_topics
 from millstream_server.backup.source import LogState
 from millstream_server.storage.batches.compacted_batches import without_producer
@@ -52,14 +52,14 @@ def test_offsets_and_epochs_show_lost_records(start_offset, end_offset, epochs, 
 @pytest.mark.parametrize(
     ("backed_up_ms", "header", "is_compacted", "expected"),
     [
-        (5_000, PLAIN, False, Agreement.SAME),
-        (4_999, PLAIN, False, Agreement.DIVERGED),
-        (4_999, PLAIN, True, Agreement.DIVERGED),
-        (5_001, MERGED, True, Agreement.DIVERGED),
-        (4_001, MERGED, False, Agreement.SAME),
-        (4_000, MERGED, False, Agreement.DIVERGED),
-        (1, MERGED, True, Agreement.UNKNOWN),
-        (1, EMPTY, False, Agreement.UNKNOWN),
+        (5_000, PLAIN, False, LogAgreement.SAME),
+        (4_999, PLAIN, False, LogAgreement.DIVERGED),
+        (4_999, PLAIN, True, LogAgreement.DIVERGED),
+        (5_001, MERGED, True, LogAgreement.DIVERGED),
+        (4_001, MERGED, False, LogAgreement.SAME),
+        (4_000, MERGED, False, LogAgreement.DIVERGED),
+        (1, MERGED, True, LogAgreement.UNKNOWN),
+        (1, EMPTY, False, LogAgreement.UNKNOWN),
     ],
 )
 def test_append_times_are_compared_as_precisely_as_the_log_keeps_them(

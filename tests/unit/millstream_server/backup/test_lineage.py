@@ -2,11 +2,11 @@
 
 import pytest
 
-from millstream_server.backup.lineage import Summary, default_choice, newer_descendant
+from millstream_server.backup.lineage import BackupCandidate, default_choice, newer_descendant
 
-ORIGINAL = Summary("a/1", 10, 0, 1)
-CHILD = Summary("b/1", 20, 0, 1, parent_root="a/1", parent_cut_ms=10)
-GRANDCHILD = Summary("c/1", 30, 0, 1, parent_root="b/1", parent_cut_ms=20)
+ORIGINAL = BackupCandidate("a/1", 10, 0, 1)
+CHILD = BackupCandidate("b/1", 20, 0, 1, parent_root="a/1", parent_cut_ms=10)
+GRANDCHILD = BackupCandidate("c/1", 30, 0, 1, parent_root="b/1", parent_cut_ms=20)
 
 
 def test_the_last_of_a_chain_of_restores_is_the_default():

@@ -8,7 +8,7 @@ from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.divergence import lost_records_problem
 from millstream_server.backup.format.point import backups_by_key
 from millstream_server.backup.rounds.assembly import LostObjects, PointAssembly
-from millstream_server.backup.rounds.progress import Checkpoint, RoundProgress
+from millstream_server.backup.rounds.progress import RoundCheckpoint, RoundProgress
 from tests.fakes.backup_points import (
     CUT_MS,
     LEADERLESS,
@@ -53,7 +53,7 @@ def test_a_checkpoint_shrinks_the_backlog_but_does_not_replace_the_manifest():
     progress = RoundProgress(PREVIOUS)
     assert progress.backlog_bytes(KEY, LED) == 600
     assert progress.checkpoint().backups == {}
-    checkpoint = Checkpoint(b"id", {KEY: backup_to(8)})
+    checkpoint = RoundCheckpoint(b"id", {KEY: backup_to(8)})
     progress.resume(checkpoint)
     progress.note_cut(cut_of({"logs": LED}, erasure_ids=(b"older", b"id")))
     assert progress.backlog_bytes(KEY, LED) == 200

@@ -15,7 +15,7 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import newest_point
 from millstream_server.backup.rounds import round as rounds
 from millstream_server.backup.separate.guard import DivergedBackupError
-from millstream_server.backup.separate.tickets import Ticket
+from millstream_server.backup.separate.tickets import RunTicket
 from millstream_server.backup.verification import verify
 from tests.fakes.backed_up_cluster import ROOT, BackedUpCluster, restored_values
 from tests.fakes.backed_up_log import inline
@@ -198,7 +198,7 @@ async def test_an_erasure_is_not_recorded_while_older_objects_remain(original, s
     hold = store.hold("put", "/points/")
     running = asyncio.create_task(original.back_up(store))
     await hold.reached.wait()
-    await Ticket(store, ROOT, Random(0)).take()
+    await RunTicket(store, ROOT, Random(0)).take()
     hold.release()
     assert (await running).has_erased_records
     assert original.applied_erasure == 0

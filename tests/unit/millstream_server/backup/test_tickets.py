@@ -10,7 +10,7 @@ from millstream_server.backup.format.names import new_stem
 from millstream_server.backup.format.point import Point
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.points import newest_point, publish_point, write_point
-from millstream_server.backup.separate.tickets import Ticket
+from millstream_server.backup.separate.tickets import RunTicket
 from tests.fakes.memory_store import MemoryStore
 
 ROOT = "cluster/id"
@@ -42,7 +42,7 @@ def names_of(point):
 async def back_up(store, *, may_die=True):
     """Keeps some objects of the previous point, and adds one."""
     random = store.choices
-    ticket = Ticket(store, ROOT, random)
+    ticket = RunTicket(store, ROOT, random)
     names = [name for name in names_of(await ticket.take()) if random.random() < 0.6]
     names.append(f"{new_stem(ticket.sequence, random)}.zst")
     store.data.add(names[-1])

@@ -13,7 +13,7 @@ from millstream_server.archive.manifests.format import (
     ObjectRef,
     Page,
     PageRef,
-    Superseded,
+    SupersededObjects,
     decode_head,
     encode,
 )
@@ -37,7 +37,7 @@ def decode_with(head, **fields):
 
 def test_the_manual_describes_every_field():
     described = re.findall(r"`(\w+)`", (ROOT / "docs/logs/archive-format.md").read_text())
-    for kind in (Head, Page, PageRef, ArchivedSegment, Superseded, ObjectRef):
+    for kind in (Head, Page, PageRef, ArchivedSegment, SupersededObjects, ObjectRef):
         assert set(kind.__struct_fields__) <= set(described)
 
 

@@ -12,7 +12,7 @@ import trustme
 from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
 from millstream_server.archive.store.errors import Cause, StoreError
 from millstream_server.archive.store.interface import FilePart
-from millstream_server.archive.store.probe import probe
+from millstream_server.archive.store.opening import probe
 from tests.fakes.store_proxy import StoreProxy, error_response, response
 from tests.waiting import LIMIT_S, until
 

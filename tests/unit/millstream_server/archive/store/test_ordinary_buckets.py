@@ -5,8 +5,7 @@ import pytest
 from millstream_server.archive.store import interface
 from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
 from millstream_server.archive.store.errors import Cause, StoreError
-from millstream_server.archive.store.opening import open_store
-from millstream_server.archive.store.probe import probe
+from millstream_server.archive.store.opening import open_store, probe
 from tests.fakes.small_s3 import Rejection, SmallS3
 
 SLOW_DOWN = Rejection(503, "SlowDown")

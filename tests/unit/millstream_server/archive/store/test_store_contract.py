@@ -15,7 +15,7 @@ from millstream_server.archive.store.errors import (
     MissingObjectError,
     StoreError,
 )
-from millstream_server.archive.store.interface import FilePart, Stored
+from millstream_server.archive.store.interface import FilePart, UploadedPart
 from millstream_server.archive.store.opening import open_store
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.memory_store import MemoryStore
@@ -90,7 +90,9 @@ async def test_an_upload_joins_its_parts_and_returns_their_checksums(store, file
     data = Random(1).randbytes(size)
     file.write(0, [data, b"beyond the part"])
     stored = await store.upload("a", [b"", FilePart(file, size, google_crc32c.value(data)), b"end"])
-    assert stored == [Stored(len(part), google_crc32c.value(part)) for part in (b"", data, b"end")]
+    assert stored == [
+        UploadedPart(len(part), google_crc32c.value(part)) for part in (b"", data, b"end")
+    ]
     assert await store.get("a") == data + b"end"
 
 
