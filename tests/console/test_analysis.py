@@ -14,8 +14,8 @@ from playwright.sync_api import expect
 from millstream import Admin, NewTopic, Producer
 from millstream.testing import Cluster
 from millstream.v1 import search_service_pb2 as pb
-from millstream_server.cli.local.sample.requests import SERVICES
-from millstream_server.cli.local.sample.traffic import sample_lines
+from millstream_server.cli.commands.nodes.local.sample.requests import SERVICES
+from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lines
 from tests.console.pages import (
     PHONE,
     button,

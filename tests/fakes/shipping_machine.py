@@ -6,12 +6,12 @@ import os
 import shutil
 from datetime import UTC, datetime
 
+from millstream_server.cli.commands.logs.shipping.files.context import Context
+from millstream_server.cli.commands.logs.shipping.files.report import Report
+from millstream_server.cli.commands.logs.shipping.files.store import PositionStore, unidentified
+from millstream_server.cli.commands.logs.shipping.files.tracker import Tracker
+from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.output import Output
-from millstream_server.cli.ship.files.context import Context
-from millstream_server.cli.ship.files.report import Report
-from millstream_server.cli.ship.files.store import PositionStore, unidentified
-from millstream_server.cli.ship.files.tracker import Tracker
-from millstream_server.cli.ship.options import ShipOptions
 
 BANNER = ["#Fields: " + "name " * 300]
 TIMED = [f"2026-01-05T08:00:{second:02}Z INFO {'text ' * 20}" for second in range(60)]

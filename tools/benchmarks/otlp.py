@@ -31,7 +31,7 @@ from google.protobuf import json_format
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
 from millstream import Producer
-from millstream_server.cli.local.sample.traffic import sample_lines
+from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lines
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.local_cluster.supervisor import ClusterStartError
 from tests.cluster.process_status import cpu_seconds

@@ -28,8 +28,8 @@ _TESTS = (
     f"{_SERVER}/cli/test_help.py",  # typer
     f"{_SERVER}/cli/test_main.py",
     f"{_SERVER}/cli/test_control_characters.py",  # rich, pyyaml
-    f"{_SERVER}/cli/test_tls_init.py",  # cryptography
-    f"{_SERVER}/cli/logs/test_search_commands.py",  # all layers of a node and the SDK
+    f"{_SERVER}/cli/commands/security/test_tls_init.py",  # cryptography
+    f"{_SERVER}/cli/commands/logs/test_search_commands.py",  # all layers of a node and the SDK
     f"{_SERVER}/search/test_query.py",  # google-re2, stringzilla
     f"{_SERVER}/logs/ingestion/test_otlp_layout.py",  # opentelemetry-proto
     f"{_SERVER}/sealing/test_rewrite.py",  # pyarrow, numpy

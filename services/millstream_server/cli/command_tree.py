@@ -63,19 +63,17 @@ COMMANDS: Sequence[Command | Group] = (
             Command("mute", "alerts.alert:mute", Access.WRITE),
             Command("unmute", "alerts.alert:unmute", Access.WRITE),
             Command("delete", "alerts.alert:delete", Access.CONFIRM, ("rm",)),
-            Command("apply", "alerts.alert_file:apply", Access.WRITE),
-            Command("export", "alerts.alert_file:export", Access.READ),
+            Command("apply", "alerts.apply:apply", Access.WRITE),
+            Command("export", "alerts.apply:export", Access.READ),
             Command("adopt", "alerts.alert:adopt", Access.WRITE),
             Group(
                 "destination",
                 "Create, test and delete the receivers of notifications.",
                 (
-                    Command(
-                        "list", "alerts.alert_destination:list_destinations", Access.READ, ("ls",)
-                    ),
-                    Command("create", "alerts.alert_destination:create", Access.WRITE, ("add",)),
-                    Command("test", "alerts.alert_destination:send_test", Access.WRITE),
-                    Command("delete", "alerts.alert_destination:delete", Access.CONFIRM, ("rm",)),
+                    Command("list", "alerts.destination:list_destinations", Access.READ, ("ls",)),
+                    Command("create", "alerts.destination:create", Access.WRITE, ("add",)),
+                    Command("test", "alerts.destination:send_test", Access.WRITE),
+                    Command("delete", "alerts.destination:delete", Access.CONFIRM, ("rm",)),
                 ),
                 ("destinations",),
             ),
@@ -98,13 +96,13 @@ COMMANDS: Sequence[Command | Group] = (
             Command("resume-archiving", "topics.archiving:resume", Access.CONFIRM),
             Command(
                 "describe-config",
-                "topics.topic_config:describe_config",
+                "topics.config:describe_config",
                 Access.READ,
                 ("describe-configs",),
             ),
             Command(
                 "alter-config",
-                "topics.topic_config:alter_config",
+                "topics.config:alter_config",
                 Access.CONFIRM,
                 ("alter-configs",),
             ),
@@ -203,7 +201,7 @@ COMMANDS: Sequence[Command | Group] = (
         "`millstream backup URL` is short for `millstream backup create URL`.",
         (
             Command("create", "backups.backup:create", Access.WRITE),
-            Command("status", "backups.backup_status:status", Access.READ),
+            Command("status", "backups.status:status", Access.READ),
             Command("verify", "backups.backup:verify", Access.LOCAL),
         ),
         default="create",

@@ -93,7 +93,7 @@ def _report_usage(error: Exception, given: Sequence[str]) -> int:
         "fields",
         "patterns",
     ):
-        from millstream_server.cli.logs.arguments import exclusion_advice
+        from millstream_server.cli.commands.logs.arguments import exclusion_advice
 
         message = exclusion_advice(getattr(error, "option_name", ""), given) or message
     _print_error(f"{message[:1].lower()}{message[1:]}; see `{path} --help`")

@@ -8,7 +8,7 @@ import shutil
 import pytest
 import yaml
 
-from millstream_server.cli.commands.declarative.apply_file import parse_declaration
+from millstream_server.cli.commands.declarative.declaration import parse_declaration
 from tests.cluster.kubelet.certificates import requested_certificates
 from tests.cluster.kubelet.manifests import read_manifests, secret_sources
 from tests.helm.pod_rules import check_pods, containers_of, started

@@ -12,9 +12,9 @@ from random import Random
 from typing import Any
 
 from millstream import Acl, Admin, Consumer, NewTopic, Producer
+from millstream_server.cli.commands.nodes.local.sample.requests import SERVICES
+from millstream_server.cli.commands.nodes.local.sample.traffic import sample_lines
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.local.sample.requests import SERVICES
-from millstream_server.cli.local.sample.traffic import sample_lines
 from millstream_server.local_cluster import LocalCluster
 
 _LOG_TOPICS = [f"logs.{service}" for service in SERVICES]

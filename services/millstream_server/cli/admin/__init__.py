@@ -1,1 +1,1 @@
-"""The logic of the administrative commands, and their calls to the SDK."""
+"""The calls to the SDK and the documents that the commands of several subjects share."""

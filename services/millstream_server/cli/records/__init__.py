@@ -1,1 +1,1 @@
-"""Parses and formats the records that commands produce and consume."""
+"""The positions and output formats of records, which the commands of several subjects share."""

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from millstream import CoreFields, SearchHit
 from millstream._search.schema import ALIASES, NESTED
-from millstream_server.cli.logs.context import interpreted
+from millstream_server.cli.commands.logs.context import interpreted
 
 RECORD_TIME = datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
 

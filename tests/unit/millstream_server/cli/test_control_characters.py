@@ -82,9 +82,9 @@ def test_commands_print_only_through_the_classes_that_escape():
     paths = (path for path in folder.rglob("*.py") if prints.search(path.read_text()))
     assert {path.relative_to(folder).as_posix() for path in paths} == {
         "invocation/output.py",
-        "logs/screen.py",
+        "commands/logs/screen.py",
         "records/record_output.py",
-        "local/sample/topics.py",  # to a file
+        "commands/nodes/local/sample/topics.py",  # to a file
         "main.py",  # the help
         "start.py",  # the name of a missing library
     }

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from millstream_server.cli.command_tree import COMMANDS, Command
 from millstream_server.local_cluster import ReservedPorts
 
 pytestmark = pytest.mark.slow
@@ -50,21 +51,35 @@ def imported_by(*arguments, prelude=""):
     return set(json.loads(done.stdout.splitlines()[-1]))
 
 
+def modules_in_table(entries=COMMANDS):
+    for entry in entries:
+        if isinstance(entry, Command):
+            yield entry.function.partition(":")[0]
+        else:
+            yield from modules_in_table(entry.commands)
+
+
 def command_modules(modules):
-    """Return the names of the modules in the packages of commands, without their packages."""
+    """Return those of the modules that hold the function of a command."""
+    return {name for name in modules_in_table() if _COMMANDS + name in modules}
+
+
+def subjects(modules):
+    """Return the packages of commands from which any module was imported."""
     names = (name.removeprefix(_COMMANDS) for name in modules if name.startswith(_COMMANDS))
-    return {name.partition(".")[2] for name in names if "." in name}
+    return {name.partition(".")[0] for name in names}
 
 
 def test_serve_imports_no_other_command_and_no_client(tmp_path):
     folder = ("--data", str(tmp_path))
     ports = ("--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
     modules = imported_by("format", *folder)
-    assert command_modules(modules) == {"node"}
+    assert command_modules(modules) == {"nodes.node"}
     assert "structlog" in modules
     assert "rich" not in modules
     modules = imported_by("serve", *folder, *ports, prelude=_STOP_WHEN_READY)
-    assert command_modules(modules) == {"node"}
+    assert command_modules(modules) == {"nodes.node"}
+    assert subjects(modules) == {"nodes", "security"}
     assert "millstream_server.storage" in modules
     assert not modules & {
         "yaml",
@@ -97,15 +112,15 @@ def test_a_node_imports_only_its_roles(role, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "module"),
     [
-        (("topic", "list"), "topic"),
-        (("produce", "t", "-f", __file__), "produce"),
-        (("search", "t"), "search"),
+        (("topic", "list"), "topics.topic"),
+        (("produce", "t", "-f", __file__), "records.produce"),
+        (("search", "t"), "logs.search"),
     ],
 )
 def test_a_client_command_imports_no_other_command_and_no_server(arguments, module):
     # The invalid setting stops the command after it has imported its client.
     modules = imported_by(*arguments, "-X", "no.such.setting=1")
-    assert command_modules(modules) - {"topic_config"} == {module}
+    assert command_modules(modules) - {"topics.config"} == {module}
     assert "grpc" in modules
     assert not modules & {
         "rich",

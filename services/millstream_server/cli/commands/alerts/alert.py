@@ -12,6 +12,14 @@ from millstream_server.cli.commands.alerts.destination_options import (
     destinations_of,
     with_url_options,
 )
+from millstream_server.cli.commands.logs.arguments import (
+    Query,
+    Topics,
+    query_of,
+    time_of,
+    topics_of,
+)
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import DEFAULT_TIMEOUT_S, Invocation
 from millstream_server.cli.invocation.names import (
@@ -21,8 +29,6 @@ from millstream_server.cli.invocation.names import (
 )
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.logs.arguments import Query, Topics, query_of, time_of, topics_of
-from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern
 
 _TEST_TIMEOUT_S = 600

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Output, Table
 from millstream_server.cli.invocation.wrapping import wrapped_for
-from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration

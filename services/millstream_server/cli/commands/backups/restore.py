@@ -95,7 +95,7 @@ def restore(
     elif new_name:
         raise UsageError("--as needs --topic")
     else:
-        from millstream_server.cli.local.restored_folder import prepare_folder
+        from millstream_server.cli.commands.backups.restored_folder import prepare_folder
 
         prepare_folder(invocation, url, backup, Path(data))
 

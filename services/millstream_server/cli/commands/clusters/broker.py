@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.replication_plan import obstacles, unavailable_brokers
+from millstream_server.cli.commands.clusters.replication_plan import obstacles, unavailable_brokers
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table

@@ -6,8 +6,8 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.health_assessment import Assessment
 from millstream_server.cli.commands.clusters.health import assess_cluster
+from millstream_server.cli.commands.clusters.health_assessment import Assessment
 from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table

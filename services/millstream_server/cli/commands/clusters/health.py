@@ -2,9 +2,14 @@
 
 from typing import TYPE_CHECKING
 
-from millstream_server.cli.admin import gateway, legacy_health
-from millstream_server.cli.admin.broker_probe import probe_brokers
-from millstream_server.cli.admin.health_assessment import Assessment, findings_of, reported_counts
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.commands.clusters import legacy_health
+from millstream_server.cli.commands.clusters.broker_probe import probe_brokers
+from millstream_server.cli.commands.clusters.health_assessment import (
+    Assessment,
+    findings_of,
+    reported_counts,
+)
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cluster.health_rules import Code, Finding, Severity

@@ -8,14 +8,14 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.broker_probe import probe_brokers
-from millstream_server.cli.admin.replication_plan import (
+from millstream_server.cli.commands.clusters.broker_probe import probe_brokers
+from millstream_server.cli.commands.clusters.partition import THROTTLE
+from millstream_server.cli.commands.clusters.replication_plan import (
     ReplicationPlan,
     obstacles,
     plan_replication,
     unavailable_brokers,
 )
-from millstream_server.cli.commands.clusters.partition import THROTTLE
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from millstream_server.cli.commands.alerts.reports import note_changes
-from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.security import acl_output
-from millstream_server.cli.security.resources import USER_PREFIX
-from millstream_server.cli.security.users import (
+from millstream_server.cli.commands.security import acl_output
+from millstream_server.cli.commands.security.resources import USER_PREFIX
+from millstream_server.cli.commands.security.users import (
     check_password_name,
     obtain_password,
     warn_if_unknown,
 )
+from millstream_server.cli.invocation.invocation import Invocation
 
 if TYPE_CHECKING:
     from millstream import Acl, Admin
@@ -56,8 +56,8 @@ def apply(
     The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
     deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
     """
-    from millstream_server.cli.commands.declarative.apply_file import parse_declaration
-    from millstream_server.cli.commands.declarative.apply_topics import apply_topics, plan_topics
+    from millstream_server.cli.commands.declarative.declaration import parse_declaration
+    from millstream_server.cli.commands.declarative.topics import apply_topics, plan_topics
 
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
@@ -103,7 +103,7 @@ def apply(
 def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
     """Retry a step while the cluster is starting, and print each reason once."""
     from millstream import MillstreamError
-    from millstream_server.cli.commands.declarative.apply_topics import MissingBrokersError
+    from millstream_server.cli.commands.declarative.topics import MissingBrokersError
 
     reason = ""
     while True:

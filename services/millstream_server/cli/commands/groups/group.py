@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.group_reset import is_chosen, parse_topic_choice
+from millstream_server.cli.commands.groups.reset_plan import is_chosen, parse_topic_choice
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group

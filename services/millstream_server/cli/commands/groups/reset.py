@@ -6,7 +6,8 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.group_reset import (
+from millstream_server.cli.commands.groups.offset_file import parse_offsets
+from millstream_server.cli.commands.groups.reset_plan import (
     PartitionBounds,
     PlannedReset,
     ResetTarget,
@@ -14,7 +15,6 @@ from millstream_server.cli.admin.group_reset import (
     parse_topic_choice,
     plan_resets,
 )
-from millstream_server.cli.admin.offset_file import parse_offsets
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group

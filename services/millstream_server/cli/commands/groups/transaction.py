@@ -8,6 +8,7 @@ import typer
 
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security.lifetimes import time_text
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import (
@@ -17,7 +18,6 @@ from millstream_server.cli.invocation.names import (
 )
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.security.lifetimes import time_text
 from millstream_server.runtime.text.time_formats import (
     format_duration,
     parse_duration_ms,

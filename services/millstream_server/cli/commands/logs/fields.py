@@ -4,9 +4,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.logs.arguments import (
+from millstream_server.cli.commands.logs.arguments import (
     Query,
     Since,
     Topics,
@@ -16,7 +14,9 @@ from millstream_server.cli.logs.arguments import (
     time_range_of,
     topics_of,
 )
-from millstream_server.cli.logs.screen import Screen
+from millstream_server.cli.commands.logs.screen import Screen
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
 
 _FORMATS = ("text", "wide", "jsonl")
 _TOP_DEFAULT = 5
@@ -63,10 +63,10 @@ def fields(
         millstream fields @logs --since 1h --field path,status --top 20
     """
     from millstream import search_fields
-    from millstream_server.cli.logs.hints import conclude
-    from millstream_server.cli.logs.rendering import fields as rendering
-    from millstream_server.cli.logs.rendering.json_lines import json_lines
-    from millstream_server.cli.logs.session import open_session
+    from millstream_server.cli.commands.logs.hints import conclude
+    from millstream_server.cli.commands.logs.rendering import fields as rendering
+    from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
+    from millstream_server.cli.commands.logs.session import open_session
 
     screen = Screen(invocation.output)
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)

@@ -4,10 +4,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.failures import EXIT_NO_HITS, Finished, UsageError
-from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.logs.arguments import (
+from millstream_server.cli.commands.logs.arguments import (
     Query,
     Since,
     Topics,
@@ -18,8 +15,11 @@ from millstream_server.cli.logs.arguments import (
     time_range_of,
     topics_of,
 )
-from millstream_server.cli.logs.rendering.local_time import describe_time
-from millstream_server.cli.logs.screen import Screen
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
+from millstream_server.cli.commands.logs.screen import Screen
+from millstream_server.cli.invocation.failures import EXIT_NO_HITS, Finished, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
 
 _FORMATS = ("text", "wide", "jsonl")
 _LIMIT_ON_TERMINAL = 50
@@ -72,10 +72,10 @@ def patterns(
         millstream patterns @logs --since 1d --new-since 30m
     """
     from millstream import search_patterns
-    from millstream_server.cli.logs.hints import conclude
-    from millstream_server.cli.logs.rendering.json_lines import json_lines
-    from millstream_server.cli.logs.rendering.patterns import pattern_object, pattern_rows
-    from millstream_server.cli.logs.session import open_session
+    from millstream_server.cli.commands.logs.hints import conclude
+    from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
+    from millstream_server.cli.commands.logs.rendering.patterns import pattern_object, pattern_rows
+    from millstream_server.cli.commands.logs.session import open_session
 
     screen, start_ms = Screen(invocation.output), now_ms()
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)

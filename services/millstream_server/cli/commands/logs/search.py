@@ -4,10 +4,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.logs.arguments import (
+from millstream_server.cli.commands.logs.arguments import (
     Query,
     Since,
     Topics,
@@ -17,7 +14,10 @@ from millstream_server.cli.logs.arguments import (
     time_range_of,
     topics_of,
 )
-from millstream_server.cli.logs.screen import Screen
+from millstream_server.cli.commands.logs.screen import Screen
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
 _FORMATS = ("text", "wide", "jsonl", "parquet")
@@ -129,8 +129,8 @@ def search(
         millstream search @logs level=error --count-by service --every 1h
         millstream search @logs --count-by path --stats 'p95(duration_ms)'
     """
-    from millstream_server.cli.logs.hints import conclude
-    from millstream_server.cli.logs.session import open_session
+    from millstream_server.cli.commands.logs.hints import conclude
+    from millstream_server.cli.commands.logs.session import open_session
 
     if follow:
         raise UsageError(
@@ -152,7 +152,7 @@ def search(
     with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
         if counts:
             from millstream._search.request import statistic_names
-            from millstream_server.cli.logs.counting import Grouping, print_counts
+            from millstream_server.cli.commands.logs.counting import Grouping, print_counts
 
             grouping = Grouping(
                 since_ms,
@@ -166,7 +166,7 @@ def search(
             )
             print_counts(session, grouping, form, start_ms)
         else:
-            from millstream_server.cli.logs.searching import Selection, print_hits
+            from millstream_server.cli.commands.logs.searching import Selection, print_hits
 
             selection = Selection(
                 since_ms,

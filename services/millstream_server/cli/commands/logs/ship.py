@@ -10,11 +10,15 @@ from typing import Annotated
 
 import typer
 
+from millstream_server.cli.commands.logs.shipping.options import (
+    ShipOptions,
+    default_state_folder,
+    parse_zone,
+)
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.sizes import parse_size
-from millstream_server.cli.ship.options import ShipOptions, default_state_folder, parse_zone
 
 _SPOOL_BYTES_MIN = 1024 * 1024
 
@@ -125,13 +129,13 @@ def ship(
         state_dir or default_state_folder(),
     )
     if files:
-        from millstream_server.cli.ship.files.run import ship_files
+        from millstream_server.cli.commands.logs.shipping.files.run import ship_files
 
         ship_files(
             invocation, options, files, follow=follow, again=again, deleted_bytes_max=deleted_size
         )
         return
-    from millstream_server.cli.ship.pipes.run import ship_command, ship_stdin
+    from millstream_server.cli.commands.logs.shipping.pipes.run import ship_command, ship_stdin
 
     if command:
         ship_command(invocation, options, spool_size, command)

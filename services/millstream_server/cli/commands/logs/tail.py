@@ -4,9 +4,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.logs.arguments import (
+from millstream_server.cli.commands.logs.arguments import (
     Query,
     Topics,
     format_of,
@@ -14,7 +12,9 @@ from millstream_server.cli.logs.arguments import (
     time_of,
     topics_of,
 )
-from millstream_server.cli.logs.screen import Screen
+from millstream_server.cli.commands.logs.screen import Screen
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
 
 _FORMATS = ("text", "wide", "jsonl")
 _LAST = 10
@@ -63,8 +63,8 @@ def tail(
 
         millstream tail @logs 'level>=warning'
     """
-    from millstream_server.cli.logs import following
-    from millstream_server.cli.logs.session import open_session
+    from millstream_server.cli.commands.logs import following
+    from millstream_server.cli.commands.logs.session import open_session
 
     screen = Screen(invocation.output)
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.commands.nodes.local.secured_folder import SecuredFolder
 from millstream_server.cli.invocation.failures import CommandError, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config
-from millstream_server.cli.local.secured_folder import SecuredFolder
 
 if TYPE_CHECKING:  # other commands must work without the server's libraries
     from millstream_server.node.data_folder import FolderIdentity

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.commands.nodes.local.secured_folder import SecuredFolder
 from millstream_server.cli.invocation.failures import CommandError, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config, require_server
-from millstream_server.cli.local.secured_folder import SecuredFolder
 
 if TYPE_CHECKING:
     from millstream_server.local_cluster.prometheus import ScrapeTarget
@@ -181,8 +181,8 @@ def _up_embedded(
     secured: SecuredFolder | None,
     held: ExitStack,
 ) -> None:
-    from millstream_server.cli.local.announcement import Announcement
-    from millstream_server.cli.local.embedded import run_embedded
+    from millstream_server.cli.commands.nodes.local.announcement import Announcement
+    from millstream_server.cli.commands.nodes.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
     from millstream_server.runtime.network.addresses import own_address, split_address
     from millstream_server.runtime.network.ports import claimed_port
@@ -377,7 +377,7 @@ def _up_cluster(
     *,
     restarts: bool,
 ) -> None:
-    from millstream_server.cli.local.cluster_foreground import run_cluster
+    from millstream_server.cli.commands.nodes.local.cluster_foreground import run_cluster
     from millstream_server.local_cluster import LocalCluster, PortsTakenError
     from millstream_server.local_cluster.reopening import ClusterShapeError, stored_layout
 

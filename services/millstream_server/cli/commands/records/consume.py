@@ -13,11 +13,11 @@ import typer
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.gateway import COMMITTED, UNCOMMITTED
+from millstream_server.cli.commands.records.consume_progress import EndOfLog
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.records.consume_progress import EndOfLog
 from millstream_server.cli.records.positions import (
     PartitionId,
     StartPosition,

@@ -8,17 +8,21 @@ from typing import Annotated, Any
 
 import typer
 
+from millstream_server.cli.commands.records.graceful_stop import GracefulStop
+from millstream_server.cli.commands.records.input_advice import with_advice
+from millstream_server.cli.commands.records.input_source import InputSource
+from millstream_server.cli.commands.records.record_input import (
+    JsonReader,
+    LineReader,
+    parse_headers,
+)
+from millstream_server.cli.commands.records.text_input import TextInput
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Progress
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.records.graceful_stop import GracefulStop
-from millstream_server.cli.records.input_advice import with_advice
-from millstream_server.cli.records.input_source import InputSource
 from millstream_server.cli.records.record_format import unescape
-from millstream_server.cli.records.record_input import JsonReader, LineReader, parse_headers
-from millstream_server.cli.records.text_input import TextInput
 from millstream_server.logs.entries.decompression import compression_of
 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -123,7 +127,7 @@ def produce(
 
         millstream produce orders -f orders.jsonl -z zstd
     """
-    from millstream_server.cli.records.line_sender import LineSender
+    from millstream_server.cli.commands.records.line_sender import LineSender
 
     if codec not in _CODECS:
         raise UsageError(f"-z {codec} is unknown: use one of {', '.join(_CODECS)}")

@@ -6,6 +6,25 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security.acl_output import (
+    acl_lines,
+    resource_of,
+    show_acls,
+    warn_if_unenforced,
+    warn_of_mistakes,
+)
+from millstream_server.cli.commands.security.resources import (
+    EVERYONE,
+    OPERATIONS,
+    USER_PREFIX,
+    Resource,
+    check_applies,
+    parse_operations,
+    parse_principal,
+    parse_resources,
+    spelled,
+)
+from millstream_server.cli.commands.security.users import warn_if_unknown
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -19,25 +38,6 @@ from millstream_server.cli.invocation.names import (
     complete_transactional_id,
     complete_user,
 )
-from millstream_server.cli.security.acl_output import (
-    acl_lines,
-    resource_of,
-    show_acls,
-    warn_if_unenforced,
-    warn_of_mistakes,
-)
-from millstream_server.cli.security.resources import (
-    EVERYONE,
-    OPERATIONS,
-    USER_PREFIX,
-    Resource,
-    check_applies,
-    parse_operations,
-    parse_principal,
-    parse_resources,
-    spelled,
-)
-from millstream_server.cli.security.users import warn_if_unknown
 
 if TYPE_CHECKING:
     from millstream import Acl, Admin

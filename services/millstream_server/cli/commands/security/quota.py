@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security.limits import format_limit, parse_key, parse_limit
+from millstream_server.cli.commands.security.resources import USER_PREFIX
+from millstream_server.cli.commands.security.users import warn_if_unknown
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_user
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cli.security.limits import format_limit, parse_key, parse_limit
-from millstream_server.cli.security.resources import USER_PREFIX
-from millstream_server.cli.security.users import warn_if_unknown
 
 if TYPE_CHECKING:
     from millstream import QuotaEntity

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from millstream_server.cli.commands.security import files, holders
+from millstream_server.cli.commands.security.lifetimes import parse_lifetime_ms, time_text
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import DEFAULT_BOOTSTRAP, Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import read_properties_file
 from millstream_server.cli.invocation.server_extra import require_cryptography
-from millstream_server.cli.security import files, holders
-from millstream_server.cli.security.lifetimes import parse_lifetime_ms, time_text
 from millstream_server.runtime.network.addresses import is_loopback, join_address
 from millstream_server.runtime.network.node_name import NodeName
 
 if TYPE_CHECKING:
-    from millstream_server.cli.security.certificates import DevelopmentCa
+    from millstream_server.cli.commands.security.certificates import DevelopmentCa
 
 _DEFAULT_NODE = "1=127.0.0.1,localhost"
 _DEFAULT_CLIENT = "dev"
@@ -136,7 +136,7 @@ def _check_new(folder: Path, stems: Sequence[str]) -> None:
 
 def _open_ca(invocation: Invocation, folder: Path, cluster_id: str | None) -> "DevelopmentCa":
     require_cryptography()
-    from millstream_server.cli.security.certificates import DevelopmentCa
+    from millstream_server.cli.commands.security.certificates import DevelopmentCa
 
     if cluster_id is not None:
         holders.check_cluster_id(cluster_id)

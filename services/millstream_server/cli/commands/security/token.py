@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security import grants
+from millstream_server.cli.commands.security.lifetimes import parse_lifetime_ms, time_text
+from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
+from millstream_server.cli.commands.security.users import check_name
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_token, complete_user
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.security import grants
-from millstream_server.cli.security.lifetimes import parse_lifetime_ms, time_text
-from millstream_server.cli.security.new_secret import SAVE_TO, NewSecret
-from millstream_server.cli.security.users import check_name
 from millstream_server.security.authentication.tokens import token_id_of
 
 if TYPE_CHECKING:

@@ -7,14 +7,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security import grants
+from millstream_server.cli.commands.security.new_secret import SAVE_TO, NewSecret
+from millstream_server.cli.commands.security.resources import USER_PREFIX
+from millstream_server.cli.commands.security.users import (
+    check_password_name,
+    obtain_password,
+    suggest_user,
+)
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_user
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cli.security import grants
-from millstream_server.cli.security.new_secret import SAVE_TO, NewSecret
-from millstream_server.cli.security.resources import USER_PREFIX
-from millstream_server.cli.security.users import check_password_name, obtain_password, suggest_user
 
 if TYPE_CHECKING:
     from millstream import Admin

@@ -1,9 +1,9 @@
 """``millstream whoami``: shows the principal that the cluster sees."""
 
 from millstream_server.cli.admin.documents import document
+from millstream_server.cli.commands.security.lifetimes import time_text
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cli.security.lifetimes import time_text
 
 _COLUMNS = (
     Column("principal", "principal"),

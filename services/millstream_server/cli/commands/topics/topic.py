@@ -6,9 +6,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.admin import gateway, tiers
-from millstream_server.cli.admin.deleted_records import STORED, storage_fields, storage_warnings
-from millstream_server.cli.commands.topics import topic_config
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.commands.topics import config as topic_config
+from millstream_server.cli.commands.topics import tiers
+from millstream_server.cli.commands.topics.deleted_records import (
+    STORED,
+    storage_fields,
+    storage_warnings,
+)
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table

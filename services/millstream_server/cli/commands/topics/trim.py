@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.admin import gateway, tiers
-from millstream_server.cli.admin.deleted_records import (
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.commands.topics import tiers
+from millstream_server.cli.commands.topics.deleted_records import (
     STORED,
     numbered,
     storage_fields,

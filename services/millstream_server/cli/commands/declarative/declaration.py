@@ -1,0 +1,117 @@
+"""Parses the file of ``millstream cluster apply``, and compares its topics with existing topics."""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Annotated, Literal
+
+from msgspec import Meta, field
+
+from millstream import Acl, TopicInfo
+from millstream_metadata.security.acls import normalized_host
+from millstream_server.cli.commands.alerts.rule_file import RuleFile
+from millstream_server.cli.commands.security.resources import (
+    check_applies,
+    parse_operations,
+    parse_principal,
+    parse_resources,
+)
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.yaml_file import Entry, parse_yaml
+
+_Count = Annotated[int, Meta(ge=1, lt=2**31)]
+
+
+class DeclaredTopic(Entry, frozen=True):
+    """A topic. An omitted count is 0: the default for a new topic, and any for an existing one."""
+
+    name: str
+    partitions: _Count = 0
+    replication_factor: _Count = 0
+    settings: dict[str, str | bool | int | float] = field(default_factory=dict)
+
+    def missing_settings(self, existing: TopicInfo | None) -> dict[str, str]:
+        """Return the declared values that the topic does not have yet."""
+        current = existing.configs if existing else {}
+        texts = {
+            key: value if isinstance(value, str) else str(value).lower()
+            for key, value in self.settings.items()
+        }
+        return {key: text for key, text in texts.items() if current.get(key) != text}
+
+    def conflicts(self, existing: TopicInfo) -> Iterator[str]:
+        """Describe the differences that applying the declaration cannot remove."""
+        count = len(existing.partitions)
+        if 0 < self.partitions < count:
+            yield f"{self.name} has {count} partitions, and cannot shrink to {self.partitions}"
+        factor = min(
+            len(partition.replica_ids) - len(partition.removing_replica_ids)
+            for partition in existing.partitions
+        )
+        if self.replication_factor not in (0, factor):
+            yield (
+                f"{self.name} has the replication factor {factor}, not {self.replication_factor}: "
+                "change it with `millstream partition reassign` first"
+            )
+
+
+class DeclaredUser(Entry, frozen=True):
+    """A user with a password."""
+
+    name: str
+    password_file: str
+
+
+class DeclaredAcls(Entry, frozen=True):
+    """The arguments of one ``millstream acl allow`` or ``millstream acl deny``."""
+
+    user: str
+    operations: Annotated[tuple[str, ...], Meta(min_length=1)]
+    topics: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    transactional_ids: tuple[str, ...] = ()
+    cluster: bool = False
+    permission: Literal["allow", "deny"] = "allow"
+    host: str = "*"
+
+    def expanded(self) -> Iterator[Acl]:
+        """Yield an ACL for each resource and operation. Raises UsageError."""
+        resources = parse_resources(self.topics, self.groups, self.transactional_ids, self.cluster)
+        if not resources:
+            raise UsageError(
+                f"an ACL of {self.user} needs topics, groups, transactionalIds or cluster"
+            )
+        try:
+            host = self.host if self.host == "*" else normalized_host(self.host)
+        except ValueError:
+            raise UsageError(f"the host {self.host!r} is not a single IP address") from None
+        principal, permission = parse_principal(self.user), self.permission.upper()
+        for resource in resources:
+            for operation in parse_operations(self.operations):
+                check_applies(operation, resource)
+                yield Acl(principal, operation, *resource, permission=permission, host=host)
+
+
+class DeclaredAlerts(RuleFile, frozen=True):
+    """The content of a rule file, and how it is applied."""
+
+    prune: bool = False
+    adopt: bool = False
+
+
+class Declaration(Entry, frozen=True):
+    """The topics, users, ACLs and alerts that a cluster must have."""
+
+    topics: tuple[DeclaredTopic, ...] = ()
+    users: tuple[DeclaredUser, ...] = ()
+    acls: tuple[DeclaredAcls, ...] = ()
+    alerts: DeclaredAlerts = DeclaredAlerts()
+
+
+def parse_declaration(content: bytes, source: str) -> Declaration:
+    """Parse YAML or JSON. Raises UsageError."""
+    declaration = parse_yaml(content, source, Declaration)
+    for kind, entries in (("topic", declaration.topics), ("user", declaration.users)):
+        for name, count in Counter(entry.name for entry in entries).items():
+            if count > 1:
+                raise UsageError(f"{source} declares the {kind} {name} {count} times")
+    return declaration

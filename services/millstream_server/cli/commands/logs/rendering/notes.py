@@ -1,0 +1,70 @@
+"""Describes the progress, the scope and the errors of a search in words."""
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time
+from millstream_server.cli.commands.logs.rendering.terminal_text import (
+    CYAN,
+    DIM,
+    Fragment,
+    clipped,
+    width_of,
+)
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted, format_size
+
+if TYPE_CHECKING:
+    from millstream import SearchProgress
+
+_BAR_WIDTH_MAX = 30
+_COLUMN = re.compile(r"column \d+: ")
+
+
+def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Fragment]:
+    """Return a progress bar that is narrower than ``width``, so that it can be redrawn in place."""
+    total = progress.bytes_searched + progress.bytes_remaining
+    share = progress.bytes_searched / total if total else 0.0
+    searched = f"{format_size(progress.bytes_searched)} of {format_size(total)}"
+    parts = [f"{int(100 * share):3}%", searched]
+    if hits:
+        parts.append(counted(hits, "hit"))
+    bar_width = min(_BAR_WIDTH_MAX, width // 4)
+    filled = int(share * bar_width)
+    return [
+        Fragment("━" * filled, CYAN),
+        Fragment("─" * (bar_width - filled), DIM),
+        Fragment(clipped(f" {'  '.join(parts)}", max(1, width - bar_width - 1))),
+    ]
+
+
+def no_hits(topics: Sequence[str], progress: "SearchProgress") -> str:
+    """Return a sentence that says what a search without hits has covered."""
+    since, until = progress.since_ms, progress.until_ms
+    times = "" if progress.failures else " at any time"
+    if since is not None and until is not None:
+        times = f" from {describe_time(since)} to {describe_time(until)}"
+    elif since is not None:
+        times = f" since {describe_time(since)}"
+    elif until is not None:
+        times = f" before {describe_time(until)}"
+    partitions = counted(progress.partitions_total, "partition")
+    scope = ", ".join(topics)
+    if progress.failures:
+        partitions = f"{progress.partitions_total - len(progress.failures):,} of {partitions}"
+        scope = f"the part of {scope} that could be searched"
+    size = format_size(progress.bytes_searched)
+    return f"No hits in {scope}{times} (searched {size} in {partitions})."
+
+
+def syntax_error(message: str, query: str, position: int, width: int) -> str:
+    """Return the error, the query, and a caret under the position. Of a query that is wider than
+    ``width``, the part around the position is shown."""
+    before, after = visible(query[:position]), visible(query[position:])
+    free_width = max(10, width - 3)
+    if width_of(before + after) > free_width:
+        before = clipped(before[::-1], max(free_width // 2, free_width - width_of(after)))[::-1]
+        after = clipped(after, free_width - width_of(before))
+    problem = visible(_COLUMN.sub("", message, count=1))
+    return f"{problem}\n  {before}{after}\n  {' ' * width_of(before)}^"

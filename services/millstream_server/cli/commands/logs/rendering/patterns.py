@@ -1,0 +1,110 @@
+"""Shows patterns as text, or as JSON objects."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from math import ceil
+
+from millstream import LogPattern, PatternList
+from millstream_server.cli.commands.logs.rendering.levels import level_style, short_level
+from millstream_server.cli.commands.logs.rendering.local_time import describe_time, local
+from millstream_server.cli.commands.logs.rendering.terminal_text import (
+    BOLD,
+    CYAN,
+    DIM,
+    PLAIN,
+    YELLOW,
+    Fragment,
+    clipped,
+    words,
+    wrapped,
+)
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted
+
+_BARS = "·▁▂▃▄▅▆▇█"
+_TREND_WIDTH_MAX = 25
+_EXAMPLE_WIDTH_MIN = 20
+
+
+def pattern_object(pattern: LogPattern, found: PatternList) -> dict[str, object]:
+    """Return a pattern as a JSON object."""
+    out: dict[str, object] = {
+        "template": pattern.template,
+        "level": pattern.level,
+        "isException": pattern.is_exception,
+        "count": pattern.count,
+    }
+    for name, time_ms in (("first", pattern.first_ms), ("last", pattern.last_ms)):
+        moment = local(time_ms)
+        out |= {name: moment and moment.isoformat(timespec="milliseconds"), f"{name}Ms": time_ms}
+    if pattern.change:
+        out |= {"change": pattern.change, "recentCount": pattern.recent_count, "rise": pattern.rise}
+    if found.omitted_patterns or found.ungrouped_lines:
+        out["cut"] = {
+            "omittedPatterns": found.omitted_patterns,
+            "ungroupedLines": found.ungrouped_lines,
+        }
+    return out | {
+        "example": asdict(pattern.example),
+        "query": pattern.query,
+        "trend": pattern.trend,
+        "trendStartMs": found.trend_start_ms,
+        "trendIntervalMs": found.trend_interval_ms,
+    }
+
+
+def pattern_rows(
+    found: PatternList, width: int, now_ms: int, *, is_wide: bool
+) -> Iterator[list[Fragment]]:
+    """Yield a paragraph for each of at least one pattern, and a summary."""
+    indent = max(len("example"), *(len(f"{pattern.count:,}") for pattern in found)) + 2
+
+    def label(text: str, style: str = DIM) -> Fragment:
+        return Fragment(f"{text}  ".rjust(indent), style)
+
+    for pattern in found:
+        yield from wrapped(
+            [label(f"{pattern.count:,}", BOLD)], words(_title(pattern)), indent, width
+        )
+        times = f"first {_time(pattern.first_ms, now_ms)}, last {_time(pattern.last_ms, now_ms)}"
+        trend = [
+            label("trend"),
+            Fragment(_sparkline(pattern.trend), level_style(pattern.level or "") or CYAN),
+        ]
+        yield from wrapped(trend, [[Fragment("  "), Fragment(times)]], indent, width)
+        line = pattern.example
+        example = visible(f"[{line.service}] {line.text}" if line.service else line.text)
+        if not (is_wide or pattern.is_exception):  # An exception ends with its reason.
+            example = clipped(example, max(_EXAMPLE_WIDTH_MIN, width - indent))
+        yield from wrapped([label("example")], words([Fragment(example)]), indent, width)
+        # The terminal wraps a long query, so that it can be copied in one piece.
+        yield [label("query"), Fragment(visible(shlex.quote(pattern.query)), DIM)]
+        yield []
+    summary = f"{counted(len(found), 'pattern')} in {counted(found.total_lines, 'line')}."
+    yield [Fragment(f"{summary} Trends begin at {describe_time(found.trend_start_ms)}.", DIM)]
+
+
+def _title(pattern: LogPattern) -> Iterator[Fragment]:
+    if pattern.change:
+        yield Fragment(f"RISING {pattern.rise:,.0f}x " if pattern.rise else "NEW ", YELLOW)
+    if pattern.level:
+        yield Fragment(f"{short_level(pattern.level)} ", level_style(pattern.level) or PLAIN)
+    yield Fragment(visible(pattern.template), BOLD)
+
+
+def _sparkline(trend: Sequence[int]) -> str:
+    step = ceil(len(trend) / _TREND_WIDTH_MAX)
+    parts = [trend[max(0, end - step) : end] for end in range(len(trend), 0, -step)]
+    rates = [sum(part) / len(part) for part in reversed(parts)]
+    return "".join(_BARS[ceil(rate / max(rates) * (len(_BARS) - 1))] for rate in rates)
+
+
+def _time(time_ms: int, now_ms: int) -> str:
+    """Return a local time, without the parts of its date that it shares with the present."""
+    moment, now = local(time_ms), local(now_ms)
+    if moment is None or now is None:
+        return str(time_ms)
+    if moment.date() == now.date():
+        return f"{moment:%H:%M:%S}"
+    return f"{moment:%b %d %H:%M}" if moment.year == now.year else f"{moment:%Y-%m-%d %H:%M}"

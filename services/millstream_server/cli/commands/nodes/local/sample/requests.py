@@ -1,0 +1,179 @@
+"""The lines that one request leaves in the services of the sample shop. No I/O."""
+
+from collections.abc import Iterable
+from random import Random
+from typing import Any, NamedTuple
+
+from millstream_server.cli.commands.nodes.local.sample import tracebacks
+
+SERVICES = ("gateway", "shop", "inventory", "payments", "mailer")
+# Each service runs on two hosts. These are its process IDs.
+_PIDS = dict(
+    zip(SERVICES, ((812, 790), (2214, 2187), (1433, 1502), (3071, 2968), (655, 671)), strict=True)
+)
+_PRODUCTS = ("kettle", "teapot", "grinder", "mug", "toaster", "blender", "whisk", "skillet")
+_UNPRICED_PRODUCT = "grinder"
+_POOL_SIZE = 20
+# The versions of payments before and during the incident.
+_GOOD_VERSION, _FAULTY_VERSION = "2.7.3", "2.8.0"
+
+
+class Event(NamedTuple):
+    """A log line without its ``time`` field."""
+
+    timestamp_ms: int
+    service: str
+    fields: dict[str, Any]
+
+
+class Request:
+    """Collects the events of one request, as it passes through the services."""
+
+    def __init__(
+        self, chance: Random, start_ms: int, request_id: str = "", *, is_unlucky: bool = False
+    ) -> None:
+        """An unlucky request meets every error that can happen to it."""
+        self.events: list[Event] = []
+        self._chance = chance
+        self._is_unlucky = is_unlucky
+        self._payments_version = _GOOD_VERSION
+        self._start_ms = self._now_ms = start_ms
+        self._id = request_id or f"{chance.getrandbits(32):08x}"
+        self._trace_id = f"{chance.getrandbits(128):032x}"
+        self._spans: dict[str, tuple[int, str]] = {}
+        self._product = chance.choice(_PRODUCTS)
+
+    def browse(self) -> None:
+        """View a product page."""
+        if lacks_price := self._fails(0.002):
+            self._product = _UNPRICED_PRODUCT
+        path = f"/products/{self._product}"
+        if not lacks_price and self._happens(0.03):
+            self._log("shop.catalog", "WARNING", "Unknown product", sku=f"{self._product}-xl")
+            self._respond("GET", f"{path}-xl", 404)
+            return
+        if self._happens(0.12):
+            self._log_after(400, 1500, "inventory.db", "WARNING", "Slow query on table stock")
+        else:
+            self._log_after(2, 25, "inventory.stock", "DEBUG", f"Read stock of {self._product}")
+        if lacks_price:
+            self._fail("shop.views", f"Cannot render {path}", tracebacks.MISSING_PRICE)
+            self._respond("GET", path, 500)
+            return
+        self._log_after(5, 60, "shop.views", "INFO", f"Rendered {path}")
+        self._respond("GET", path, 200)
+
+    def add_to_cart(self) -> None:
+        """Put a product into the cart."""
+        if self._happens(0.06):
+            self._log("gateway.limits", "WARNING", "Rate limit exceeded", client=self._address())
+            self._respond("POST", "/cart", 429)
+            return
+        if self._happens(0.15):
+            left = self._chance.randint(1, 4)
+            self._log("inventory.stock", "WARNING", f"Low stock of {self._product}", left=left)
+        quantity = self._chance.randint(1, 3)
+        self._log("shop.cart", "INFO", f"Added {self._product} to the cart", quantity=quantity)
+        self._respond("POST", "/cart", 200)
+
+    def check_out(self, *, in_incident: bool = False) -> None:
+        """Place an order. During the incident, it waits for a connection, and usually fails."""
+        order = self._chance.randrange(10_000, 100_000)
+        total = self._chance.randrange(9, 240) + 0.5
+        self._log("shop.checkout", "INFO", f"Checkout of order {order} started", total=total)
+        if not in_incident and self._fails(0.005):
+            self._fail("inventory.stock", f"Cannot reserve {self._product}", tracebacks.DEADLOCK)
+            self._log("shop.checkout", "WARNING", "Retrying the reservation", attempt=2)
+        self._log_after(4, 40, "inventory.stock", "INFO", f"Reserved {self._product}")
+        if in_incident:
+            self._payments_version = _FAULTY_VERSION
+            waiting = self._chance.randint(8, 60)
+            self._log("payments.db", "WARNING", "All connections are in use", waiting=waiting)
+            self._now_ms += self._chance.randint(1200, 2400)
+        if in_incident and self._fails(0.7):
+            self._time_out(order)
+        elif self._happens(0.12):
+            reason = self._chance.choice(("insufficient funds", "expired card", "suspected fraud"))
+            self._log_after(150, 600, "payments.cards", "WARNING", f"Card declined: {reason}")
+            self._respond("POST", "/checkout", 402)
+        else:
+            self._log_after(150, 600, "payments.cards", "INFO", f"Charged {total:.2f} EUR")
+            self._log("shop.checkout", "INFO", f"Order {order} placed")
+            self._respond("POST", "/checkout", 201)
+            self._confirm(order)
+
+    def _time_out(self, order: int) -> None:
+        self._now_ms = self._start_ms + self._chance.randint(5060, 5200)
+        self._fail("payments.api", "Database timeout", tracebacks.POOL_EXHAUSTED)
+        self._fail("shop.checkout", f"Order {order} failed", tracebacks.PAYMENTS_UNAVAILABLE)
+        self._log("inventory.stock", "INFO", f"Released {self._product}")
+        self._respond("POST", "/checkout", 502)
+
+    def _confirm(self, order: int) -> None:
+        if self._fails(0.005):
+            message = f"Cannot send the receipt for order {order}"
+            self._fail("mailer.worker", message, tracebacks.CONNECTION_RESET)
+        else:
+            message = f"Sent the receipt for order {order}"
+            self._log_after(300, 1500, "mailer.worker", "INFO", message)
+
+    def _respond(self, method: str, path: str, status: int) -> None:
+        level = "ERROR" if status >= 500 else "INFO"
+        self._log(
+            "gateway.access",
+            level,
+            f"{method} {path} {status}",
+            status=status,
+            duration_ms=self._now_ms - self._start_ms + 1,
+            path=path,
+            bytes=self._chance.randint(*((2000, 48_000) if status < 400 else (150, 600))),
+        )
+
+    def _fail(self, logger: str, message: str, traceback: str) -> None:
+        self._log(logger, "ERROR", message, exception=traceback)
+
+    def _log_after(self, low_ms: int, high_ms: int, logger: str, level: str, message: str) -> None:
+        duration_ms = self._chance.randint(low_ms, high_ms)
+        self._now_ms += duration_ms
+        self._log(logger, level, message, duration_ms=duration_ms)
+
+    def _log(self, logger: str, level: str, message: str, **fields: Any) -> None:
+        service = logger.partition(".")[0]
+        if service not in self._spans:
+            span_id = f"{self._chance.getrandbits(64):016x}"
+            self._spans[service] = self._chance.getrandbits(1), span_id
+        host, span_id = self._spans[service]
+        self._now_ms += 1 + self._chance.getrandbits(2)
+        ids = {"trace_id": self._trace_id, "span_id": span_id, "request_id": self._id}
+        if service == "payments":
+            fields["version"] = self._payments_version
+        self.events.append(_event(self._now_ms, logger, host, level, message, ids | fields))
+
+    def _fails(self, probability: float) -> bool:
+        return self._is_unlucky or self._happens(probability)
+
+    def _happens(self, probability: float) -> bool:
+        return self._chance.random() < probability
+
+    def _address(self) -> str:
+        return f"203.0.113.{self._chance.randint(1, 254)}"  # reserved for examples by RFC 5737
+
+
+def deployment(at_ms: int, *, faulty: bool) -> Iterable[Event]:
+    """Return the events of the release of payments that causes the incident, or of its rollback."""
+    if faulty:
+        message = f"Deployed version {_FAULTY_VERSION}, with a pool of 2 instead of {_POOL_SIZE}"
+        fields = {"version": _FAULTY_VERSION, "pool_size": 2}
+    else:
+        message = f"Rolled back to version {_GOOD_VERSION}"
+        fields = {"version": _GOOD_VERSION, "pool_size": _POOL_SIZE}
+    return [_event(at_ms + host, "payments.main", host, "INFO", message, fields) for host in (0, 1)]
+
+
+def _event(
+    at_ms: int, logger: str, host: int, level: str, message: str, fields: dict[str, Any]
+) -> Event:
+    service = logger.partition(".")[0]
+    origin = {"service": service, "host": f"{service}-{host + 1}", "pid": _PIDS[service][host]}
+    line = {"level": level, "logger": logger, "message": message, **origin, **fields}
+    return Event(at_ms, service, line)

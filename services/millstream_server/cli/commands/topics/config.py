@@ -1,0 +1,154 @@
+"""``millstream topic describe-config`` and ``alter-config``: show and change topic settings."""
+
+import sys
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from millstream_metadata.topics.inert_configs import INERT_KEYS
+from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, TIERING_KEYS
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.retention_estimates import NOTHING, Effects, effects_of
+from millstream_server.cli.commands.topics import tiers
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.invocation.properties import parse_assignments
+
+if TYPE_CHECKING:
+    from millstream import Admin
+
+_COLUMNS = (
+    Column("key", "key"),
+    Column("value", "value"),
+    Column("source", "source"),
+    Column("description", "documentation", wide=True),
+)
+_MIN_INSYNC_REPLICAS = "min.insync.replicas"
+_TOPIC = Annotated[
+    str,
+    typer.Argument(metavar="TOPIC", help="The name of the topic.", autocompletion=complete_topic),
+]
+
+
+def describe_config(invocation: Invocation, topic: _TOPIC) -> None:
+    """Show each setting of a topic with its value and source."""
+    with invocation.admin() as admin:
+        rows = gateway.describe_configs(admin, topic)
+    invocation.output.show(rows, Table(_COLUMNS, rows))
+
+
+def alter_config(
+    invocation: Invocation,
+    topic: _TOPIC,
+    set_: Annotated[
+        list[str] | None,
+        typer.Option("-s", "--set", metavar="KEY=VALUE", help="Set a topic setting."),
+    ] = None,
+    delete: Annotated[
+        list[str] | None,
+        typer.Option("-d", "--delete", metavar="KEY", help="Reset a topic setting to its default."),
+    ] = None,
+) -> None:
+    """Change the settings of a topic.
+
+    The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
+    retention, the command estimates how much it deletes. If it makes a sealed topic compacted, the
+    command estimates how much the topic grows. In a terminal, it asks before it deletes or unseals
+    records. Use `--dry-run` to see only the estimates.
+    """
+    wanted = parse_assignments(set_ or (), "--set")
+    if not wanted and not delete:
+        raise UsageError("nothing to change: pass --set key=value or --delete key")
+    with invocation.admin() as admin:
+        (described,) = gateway.describe_topics(admin, [topic])
+        gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=True)
+        changes = {**wanted, **dict.fromkeys(delete or ())}
+        effects = effects_of(admin, topic, changes)
+        if not invocation.dry_run:
+            confirm_effects(invocation, {topic: effects})
+            gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
+        note_change(invocation, topic, changes, effects)
+        note_ineffective(invocation, admin, described, wanted)
+
+
+def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> None:
+    """Ask before records are deleted or unsealed, unless a script runs the command. Raises
+    CommandError if the user declines."""
+    growth = "".join(
+        f"{topic}: {effects.unsealing}\n"
+        for topic, effects in by_topic.items()
+        if effects.unsealing
+    )
+    losses = "".join(
+        f"{topic}: retention would delete {effects.deleted_amount}\n"
+        for topic, effects in by_topic.items()
+        if effects.deleted_amount not in ("", NOTHING)
+    )
+    if (growth or losses) and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+        verb = "delete" if losses else "unseal"
+        invocation.confirm(f"{growth}{losses}Change the settings, and {verb} these records?")
+
+
+def note_change(
+    invocation: Invocation, topic: str, settings: Iterable[str], effects: Effects
+) -> None:
+    """Print the names of the changed settings, and their effects on the records."""
+    verb = "could be changed" if invocation.dry_run else "changed"
+    invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
+    amount, unsealing = effects
+    if unsealing:
+        invocation.output.note(f"{topic}: {unsealing}")
+    # Records that are within a limit while they are sealed may exceed it afterwards.
+    if amount and not (unsealing and amount == NOTHING):
+        deletes = "would delete" if invocation.dry_run else "will delete"
+        invocation.output.note(f"{topic}: retention {deletes} {amount}")
+
+
+def note_ineffective(
+    invocation: Invocation, admin: "Admin", topic: Mapping[str, Any], settings: Mapping[str, str]
+) -> None:
+    """Print a note for each accepted setting that does not have the effect that its value
+    suggests."""
+    name = topic["name"]
+    for key in INERT_KEYS:
+        if key.name in settings:
+            invocation.output.note(f"{name}: {key.name} is only stored. {key.documentation}")
+    if not TIERING_KEYS.keys().isdisjoint(settings):
+        _note_tiering(invocation, admin, topic, settings)
+    factor = min(len(partition["replicaIds"]) for partition in topic["partitions"])
+    if (minimum := int(settings.get(_MIN_INSYNC_REPLICAS, 1))) > factor:
+        invocation.output.note(
+            f"{name}: {_MIN_INSYNC_REPLICAS}={minimum} exceeds the replication factor, so the "
+            f"effective value is {factor}"
+        )
+
+
+def _note_tiering(
+    invocation: Invocation, admin: "Admin", topic: Mapping[str, Any], settings: Mapping[str, str]
+) -> None:
+    """Say why the settings of tiering have no effect, or how long the archive keeps the records."""
+    from millstream import MillstreamError, UnsupportedError
+
+    name, is_switched = topic["name"], REMOTE_STORAGE_ENABLE in settings
+    is_enabled = tiers.is_enabled({"configs": {**topic["configs"], **settings}})
+    if is_switched and not is_enabled:
+        return
+    notes: list[str] = []
+    obstacle = "there is no tiered storage without the node setting archive.url"
+    try:
+        if admin.describe_topic_usage().archive_url:
+            obstacle = "" if is_enabled else f"the topic lacks {REMOTE_STORAGE_ENABLE}=true"
+            if is_switched and not invocation.dry_run:
+                notes = tiers.retention(admin, name)
+    except UnsupportedError:
+        obstacle = "there is no tiered storage in the brokers' version"
+    except MillstreamError as error:  # The change itself has succeeded.
+        obstacle, notes = "", [f"cannot check that the cluster has an archive: {error}"]
+    if obstacle:
+        keys = (key for key in settings if key in TIERING_KEYS)
+        notes = [f"{key} is only stored. Has no effect: {obstacle}." for key in keys]
+    for note in notes:
+        invocation.output.note(f"{name}: {note}")

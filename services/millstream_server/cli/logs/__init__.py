@@ -1,1 +1,0 @@
-"""The parts of `millstream search` and `millstream tail`."""

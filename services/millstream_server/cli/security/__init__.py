@@ -1,1 +1,0 @@
-"""The logic behind the commands for users, tokens, ACLs, quotas and certificates."""
