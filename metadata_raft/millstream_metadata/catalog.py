@@ -14,7 +14,7 @@ from millstream_metadata.mappings import updated
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 
-class Destination(Struct, frozen=True):
+class StoredDestination(Struct, frozen=True):
     """A receiver of notifications. Its representation omits the URL, which is a secret."""
 
     name: str
@@ -36,7 +36,7 @@ class Catalog(Struct, frozen=True):
     #: The number of changes so far.
     revision: int = 0
     rules: Mapping[str, pb.AlertRuleRecord] = field(default_factory=dict)
-    destinations: Mapping[str, Destination] = field(default_factory=dict)
+    destinations: Mapping[str, StoredDestination] = field(default_factory=dict)
     searches: Mapping[str, SavedSearch] = field(default_factory=dict)
 
     def changed(self, change: pb.ChangeCatalog) -> "Catalog":
@@ -45,7 +45,7 @@ class Catalog(Struct, frozen=True):
         rules = {record.rule.name: deepcopy(record) for record in change.rules}
         searches = {search.name: deepcopy(search) for search in change.searches}
         destinations = {
-            added.name: Destination(added.name, added.kind, added.url)
+            added.name: StoredDestination(added.name, added.kind, added.url)
             for added in change.destinations
         }
         return Catalog(

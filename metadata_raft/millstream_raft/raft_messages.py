@@ -21,7 +21,7 @@ class LogEntry(NamedTuple):
 FIRST_ENTRY = LogEntry(bytes([KIND_NOTHING]), 1, 0)
 
 
-class Position(NamedTuple):
+class RaftPosition(NamedTuple):
     """Index and term of an entry. They identify the entry and all entries before it (Raft §5.3)."""
 
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
@@ -48,14 +48,14 @@ class AppendEntries(Struct, frozen=True):
     term: int
     commit_index: int
     #: The entry before the first of ``entries``, or None if the leader no longer has it.
-    previous: Position | None
+    previous: RaftPosition | None
     entries: tuple[LogEntry, ...]
 
 
 class SnapshotPart(Struct, frozen=True):
     """A part of a snapshot file."""
 
-    last: Position
+    last: RaftPosition
     #: Position of ``data`` in the file, in bytes.
     position: int
     data: bytes
@@ -109,7 +109,7 @@ Message = (
 )
 
 
-class Envelope(Struct, frozen=True):
+class RaftEnvelope(Struct, frozen=True):
     """A message with the current term of its sender, which PySyncObj leaves out of replies."""
 
     sender_term: int

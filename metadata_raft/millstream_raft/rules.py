@@ -23,7 +23,7 @@ Three more problems seem possible, but cannot happen with these rules:
 from enum import Enum, auto
 
 
-class Rule(Enum):
+class RaftRule(Enum):
     """The rules that PySyncObj 0.3.17 lacks, and those for membership changes. S1 to S11 name
     sequences of events in which it fails without them."""
 
@@ -64,4 +64,4 @@ class Rule(Enum):
     OWN_TERM_BEFORE_LEARNERS = auto()
 
 
-ALL_RULES = frozenset(Rule)
+ALL_RULES = frozenset(RaftRule)

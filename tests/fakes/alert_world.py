@@ -6,10 +6,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from millstream.v1.alert_service_pb2 import AlertState
-from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.storage.history_lines import history_line
-from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.search.standing.windows.model import Group, LineRef, Window
@@ -33,16 +33,18 @@ class Sent(NamedTuple):
 
 
 class World:
-    """One rule, which is created at second 0. Also implements ``Values``."""
+    """One rule, which is created at second 0. Also implements ``RuleValues``."""
 
     def __init__(self, kind="threshold", **fields):
         defaults = {"window_ms": 30_000, "destinations": ("hook",), "topics": ("logs.*",)}
-        self.rule = Rule(rule_id="1", name="r", kind=kind, updated_ms=START_MS, **defaults | fields)
+        self.rule = EvaluatedRule(
+            rule_id="1", name="r", kind=kind, updated_ms=START_MS, **defaults | fields
+        )
         self.now_ms, self.up_since_ms = START_MS, 0
         self.readable, self.existing = {"logs.a", "logs.b"}, {"logs.a", "logs.b"}
         self.lines, self.gaps, self.rejection = [], (), ""
         self.stored, self.sent, self.history = [], [], []
-        self.ledger = Ledger(STEP_MS)
+        self.ledger = AlertLedger(STEP_MS)
         #: Called before each step that has an effect. It may raise ``Crash``.
         self.before_step = lambda: None
 
@@ -91,7 +93,7 @@ class World:
             keys = reversed(dict.fromkeys(key for key, _ in reversed(self.stored)))
             self.stored = [(key, newest[key]) for key in keys if newest[key] is not None]
         self.now_ms += after_s * 1000
-        self.ledger = Ledger(STEP_MS)
+        self.ledger = AlertLedger(STEP_MS)
         self.ledger.restore(self.stored)
 
     def decide(self):

@@ -1,6 +1,6 @@
 """Notifications for the tests of their delivery."""
 
-from millstream_server.alerts.delivery.payloads.notification import Notification, Sample
+from millstream_server.alerts.delivery.payloads.notification import Notification, NotificationSample
 
 TIME_MS = 1_700_000_000_000
 
@@ -17,7 +17,9 @@ def notification(rule="errors", status="firing", line="Checkout failed", **chang
         "value": 14,
         "threshold": 10,
         "samples": (
-            Sample(topic="logs.shop", partition=0, offset=7, timestamp_ms=TIME_MS, text=line),
+            NotificationSample(
+                topic="logs.shop", partition=0, offset=7, timestamp_ms=TIME_MS, text=line
+            ),
         ),
         "link": "https://console.invalid/#/logs?q=x",
     }

@@ -10,7 +10,7 @@ from millstream._errors import UnavailableError
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import Batch
 from millstream._producer.call import ProduceCall
-from millstream._producer.sender import Sender
+from millstream._producer.sender import BatchSender
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import errors_pb2
@@ -51,7 +51,7 @@ class ProduceWorld:
         self.config = ProducerConfig.resolve(**{"linger_in_flight_ms": 0, **options})
         self.cluster = ClusterCache()
         self.accumulator = Accumulator(self.config, self.clock, self.chance)
-        self.sender = Sender(self.config, self.accumulator, self.cluster, self.chance)
+        self.sender = BatchSender(self.config, self.accumulator, self.cluster, self.chance)
         self.partitions = partitions
         self.epoch = 1
         self.version = 0

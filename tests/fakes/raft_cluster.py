@@ -16,8 +16,8 @@ from millstream_raft.adapter.core import RaftCore
 from millstream_raft.network.raft_codec import decode, encode
 from millstream_raft.node.group_commit import decode_batch
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_messages import Envelope, LogEntry
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.raft_messages import LogEntry, RaftEnvelope
+from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.directory import format_node, read_identity
 from millstream_raft.storage.journal import FILE_NAME, Journal
 from millstream_raft.storage.journal_format import decode_file
@@ -32,7 +32,7 @@ ENTRY_BYTES = 40
 _JOURNAL = f"/raft/{FILE_NAME}"
 #: Scenarios trigger elections explicitly, so the rule that keeps voters with their leader would
 #: interfere. The scenarios for that rule enable it.
-SCENARIO_RULES = ALL_RULES - {Rule.STAY_WITH_LEADER}
+SCENARIO_RULES = ALL_RULES - {RaftRule.STAY_WITH_LEADER}
 
 
 class NodeStopped(Exception):
@@ -113,7 +113,7 @@ class LayeredNode:
         cluster: "Cluster",
         node_id: int,
         files: CrashFiles | None = None,
-        rules: frozenset[Rule] = SCENARIO_RULES,
+        rules: frozenset[RaftRule] = SCENARIO_RULES,
         **config: Any,
     ) -> None:
         self.cluster, self.node_id = cluster, node_id
@@ -166,7 +166,7 @@ class LayeredNode:
     def restore(self, index: int, state: bytes) -> None:
         self.log[:] = state.decode().split("\n") if state else []
 
-    def send(self, peer: int, envelope: Envelope) -> bool:
+    def send(self, peer: int, envelope: RaftEnvelope) -> bool:
         if self.files.crashed:
             # Raise it again, because the library swallows it while it loads a snapshot.
             raise Crash
@@ -290,7 +290,7 @@ class Cluster:
 
     @contextmanager
     def watched(
-        self, node: Any, sender: int = 0, envelope: Envelope | None = None
+        self, node: Any, sender: int = 0, envelope: RaftEnvelope | None = None
     ) -> Iterator[None]:
         """Show the witness a node's state after a tick or a message."""
         try:

@@ -12,7 +12,7 @@ from random import Random
 from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.joining.new_member import CannotJoin, joining_point
-from millstream_raft.raft_messages import Envelope, RequestVote, VoteGranted
+from millstream_raft.raft_messages import RaftEnvelope, RequestVote, VoteGranted
 from millstream_raft.storage.directory import format_node, format_non_voting, is_formatted
 from tests.fakes.crash_files import Crash
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode, NodeStopped
@@ -108,7 +108,7 @@ class CrashNode(LayeredNode):
         super().__init__(cluster, node_id, files, SCENARIO_RULES)
         self.joined = set(cluster.ids) - {node_id}
 
-    def send(self, peer: int, envelope: Envelope) -> bool:
+    def send(self, peer: int, envelope: RaftEnvelope) -> bool:
         if self.files.crashed:
             return False
         match envelope.message:

@@ -7,7 +7,7 @@ Ongaro's thesis, "Consensus: Bridging Theory and Practice".
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from millstream_raft.raft_messages import Position
+from millstream_raft.raft_messages import RaftPosition
 from tests.fakes.raft_views import View
 
 #: A violation: its fixed description, and where it occurred.
@@ -56,7 +56,7 @@ def counted_but_not_held(node: int, leader: View, voters: Mapping[int, View]) ->
         term = leader.term_at(index)
         if index > leader.entries[-1].index:
             yield "a leader counts entries beyond its own log", where
-        elif term is not None and not voter.holds(Position(index, term)):
+        elif term is not None and not voter.holds(RaftPosition(index, term)):
             yield "a leader counts entries that a voter lacks", where
 
 
@@ -69,6 +69,6 @@ def _committed_by_few(node: int, view: View, voters: Mapping[int, View]) -> Iter
         if index > view.entries[-1].index:
             yield "a commit index is beyond the log", f"that of voter {node}: {index}"
         return
-    position = Position(index, term)
+    position = RaftPosition(index, term)
     if sum(voter.holds(position) for voter in voters.values()) * 2 <= len(voters):
         yield "a majority lacks what a voter takes for committed", f"voter {node}: {position}"

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from functools import partial
 
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from tests.fakes.raft_cluster import SCENARIO_RULES, LayeredNode
 from tests.fakes.raft_layer_schedule import LayerSchedule
 from tests.fakes.raft_membership_schedule import MembershipSchedule, TimedMembershipSchedule
@@ -12,7 +12,11 @@ from tests.fakes.raft_timed_schedule import TIMES, TimedSchedule
 
 #: The rules that only a schedule with membership changes needs.
 MEMBERSHIP_RULES = frozenset(
-    (Rule.ONE_CHANGE_AT_A_TIME, Rule.OWN_TERM_BEFORE_CHANGE, Rule.OWN_TERM_BEFORE_LEARNERS)
+    (
+        RaftRule.ONE_CHANGE_AT_A_TIME,
+        RaftRule.OWN_TERM_BEFORE_CHANGE,
+        RaftRule.OWN_TERM_BEFORE_LEARNERS,
+    )
 )
 #: The initial numbers of voters. The length has no factor in common with the other cycles of seeds.
 _INITIAL_VOTERS = (3, 1, 4, 2, 3, 5, 4)
@@ -23,7 +27,7 @@ def voters_of(seed: int) -> int:
     return 5 if seed % 2 else 3
 
 
-def layer_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
+def layer_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule] = ()) -> Schedule:
     """Return a schedule without the ``dropped`` rules. ``count`` is 3, 5, or 0 for the seed's
     default. Every third seed gives a timed schedule."""
     count = count or voters_of(seed)
@@ -35,7 +39,7 @@ def layer_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) ->
     )
 
 
-def membership_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
+def membership_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule] = ()) -> Schedule:
     """Like ``layer_schedule``, but with membership changes. ``count`` is the initial number of
     voters, from 1 to 5, or 0 for the seed's default."""
     count = count or _INITIAL_VOTERS[seed % len(_INITIAL_VOTERS)]
@@ -44,7 +48,7 @@ def membership_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = (
     return MembershipSchedule(seed, count, rules=SCENARIO_RULES.difference(dropped))
 
 
-def mixed_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
+def mixed_schedule(seed: int, count: int = 0, dropped: Collection[RaftRule] = ()) -> Schedule:
     """Return a schedule with membership changes for three of five seeds, and otherwise one with
     fixed voters. Those need at least three voters."""
     is_fixed = seed % 5 < 2 and count not in (1, 2)

@@ -15,9 +15,9 @@ from millstream_raft.membership.members import KIND_MEMBERSHIP, Membership
 from millstream_raft.raft_messages import (
     FIRST_ENTRY,
     AppendEntries,
-    Envelope,
     LogEntry,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
 )
 from tests.fakes.raft_invariants import Invariants, counted_but_not_held
 from tests.fakes.raft_views import View
@@ -71,7 +71,7 @@ class MembershipOracle:
         self.memberships = [Members(0, frozenset(voters))]
         self._committed = [FIRST_ENTRY]
         #: By term, the last entry that was first seen as committed on a node in that term.
-        self._committed_in: dict[int, Position] = {}
+        self._committed_in: dict[int, RaftPosition] = {}
         self._leaders: dict[int, int] = {}
         #: By node, the committed membership when its folder was formatted.
         self._formatted = dict.fromkeys(views, self.memberships[0])
@@ -88,7 +88,7 @@ class MembershipOracle:
 
     # The reports of the schedule.
 
-    def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
+    def stepped(self, node: int, after: View, sender: int, envelope: RaftEnvelope | None) -> None:
         """A node ticked (no envelope) or received a message."""
         before, self.views[node] = self.views[node], after
         self._stepped.add(node)
@@ -168,7 +168,7 @@ class MembershipOracle:
                 raise Violation("two entries are committed at one index", f"node {node}: {index}")
 
     def _commit(self, node: int, entry: LogEntry) -> None:
-        position = Position(entry.index, entry.term)
+        position = RaftPosition(entry.index, entry.term)
         holders = [
             other
             for other, view in self.views.items()
@@ -226,7 +226,7 @@ class MembershipOracle:
         checked, self._checked = self._checked, (dict(self._ends), set(self._non_voting), last)
         if checked == self._checked:
             return
-        position = Position(last.index, last.term)
+        position = RaftPosition(last.index, last.term)
         voting = sorted(self.views.keys() - self._non_voting)
         for node in voting:
             if not self.views[node].holds(position) and self._could_win(node, voting):

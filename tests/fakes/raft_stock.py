@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from millstream_raft.adapter.messages import from_pysyncobj
 from millstream_raft.adapter.patches import VoterNode, enter_environment, syncobj
-from millstream_raft.raft_messages import AppendEntries, Envelope, LogEntry, Message, TermNotice
+from millstream_raft.raft_messages import AppendEntries, LogEntry, Message, RaftEnvelope, TermNotice
 from tests.fakes.raft_cluster import NEVER_MS, Cluster
 from tests.fakes.raft_schedule import Schedule
 from tests.fakes.raft_views import View
@@ -49,7 +49,7 @@ class StockNode:
     def receive(self, sender: int, sent: tuple[int, dict[str, Any]]) -> None:
         self._enter()
         term, message = sent
-        with self.cluster.watched(self, sender, Envelope(term, _known(message))):
+        with self.cluster.watched(self, sender, RaftEnvelope(term, _known(message))):
             self._run(self.core._SyncObj__transport._onMessageReceived, VoterNode(sender), message)
 
     def tick(self) -> None:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Protocol
 
-from millstream_raft.raft_messages import Envelope, LogEntry, Position
+from millstream_raft.raft_messages import LogEntry, RaftEnvelope, RaftPosition
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class View:
         offset = index - self.entries[0].index if self.entries else -1
         return self.entries[offset].term if 0 <= offset < len(self.entries) else None
 
-    def holds(self, position: Position) -> bool:
+    def holds(self, position: RaftPosition) -> bool:
         """Return True if an entry is in the journal, or precedes it and is in the snapshot."""
         # The library empties a journal that it trims beyond its end.
         first_index = self.entries[0].index if self.entries else self.applied_index + 1
@@ -43,5 +43,5 @@ class View:
 class Witness(Protocol):
     """An observer of every step."""
 
-    def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
+    def stepped(self, node: int, after: View, sender: int, envelope: RaftEnvelope | None) -> None:
         """A voter ticked (no envelope) or received a message. May raise."""

@@ -8,10 +8,10 @@ from millstream_raft.node.group_commit import Proposal, ProposalQueue
 from millstream_raft.node.raft_driver import (
     Answered,
     MessageArrived,
+    OutgoingMessage,
     PeerConnected,
     RaftDriver,
-    Replica,
-    Sent,
+    RaftReplica,
 )
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.storage.directory import format_node
@@ -63,7 +63,7 @@ class Voters:
         journal = Journal("/raft", files, stop_node)
         snapshots = SnapshotFile("/raft", files, stop_node)
         self.machines[node] = Listing()
-        replica = Replica(self.machines[node])
+        replica = RaftReplica(self.machines[node])
         self.cores[node] = RaftCore(
             node,
             self.ids,
@@ -96,7 +96,7 @@ class Voters:
         outcomes = self.drivers[node].step(events)
         self.outcomes[node] += outcomes
         for outcome in outcomes:
-            if isinstance(outcome, Sent) and not self.cut_off & {node, outcome.peer}:
+            if isinstance(outcome, OutgoingMessage) and not self.cut_off & {node, outcome.peer}:
                 self.inboxes[outcome.peer].append(MessageArrived(node, outcome.envelope))
         return outcomes
 

@@ -18,11 +18,11 @@ from dataclasses import replace
 from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
-    Envelope,
     InstallSnapshot,
     LogEntry,
     Message,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
 )
 from tests.fakes.raft_views import View
 
@@ -61,14 +61,14 @@ class QuorumWitness:
         #: The terms of committed entries by index, and the entries that each voter considered
         #: committed without verifying them.
         self._committed: dict[int, int] = {}
-        self._unverified: dict[int, set[Position]] = {node: set() for node in views}
-        self._left: dict[int, dict[Position, str]] = {node: {} for node in views}
+        self._unverified: dict[int, set[RaftPosition]] = {node: set() for node in views}
+        self._left: dict[int, dict[RaftPosition, str]] = {node: {} for node in views}
         #: By leader and voter, the term of the acknowledgement that currently counts.
         self._acknowledged_in: dict[tuple[int, int], int] = {}
         #: How many rejections moved a leader's next index forward.
         self.refused_forward = 0
 
-    def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
+    def stepped(self, node: int, after: View, sender: int, envelope: RaftEnvelope | None) -> None:
         """A voter ticked (no envelope) or received a message. Raises Violation."""
         message = envelope and envelope.message
         before, self.views[node] = self.views[node], after
@@ -111,7 +111,7 @@ class QuorumWitness:
         for index in range(max(before.commit_index, verified) + 1, after.commit_index + 1):
             term = after.term_at(index)
             if term is not None and message is not None:
-                self._unverified[node].add(Position(index, term))
+                self._unverified[node].add(RaftPosition(index, term))
 
     def _check_commit(self, leader: int, view: View) -> None:
         position = _position(view, view.commit_index)
@@ -138,7 +138,7 @@ class QuorumWitness:
             known = self._committed.setdefault(index, position.term)
             if known == position.term and self._majority_holds(position):
                 continue
-            other = Position(index, known)
+            other = RaftPosition(index, known)
             blamed = self._who_committed(position) + (
                 self._who_committed(other) if known != position.term else []
             )
@@ -148,11 +148,11 @@ class QuorumWitness:
                 + ("only a minority holds it" if other == position else f"{other} is committed"),
             )
 
-    def _who_committed(self, position: Position) -> list[str]:
+    def _who_committed(self, position: RaftPosition) -> list[str]:
         unverified = any(position in positions for positions in self._unverified.values())
         return [UNVERIFIED] if unverified else []
 
-    def _majority_holds(self, position: Position) -> bool:
+    def _majority_holds(self, position: RaftPosition) -> bool:
         return sum(view.holds(position) for view in self.views.values()) * 2 > len(self.views)
 
 
@@ -165,7 +165,7 @@ def why_removed(before: View, after: View, message: Message | None) -> str:
             )
             return REPLACED if conflict else TRUNCATED
         case InstallSnapshot() if len(after.entries) > 1:
-            last = Position(after.entries[1].index, after.entries[1].term)
+            last = RaftPosition(after.entries[1].index, after.entries[1].term)
             return WIPED_BY_SNAPSHOT if before.holds(last) else REPLACED
     return UNEXPLAINED
 
@@ -175,31 +175,31 @@ def _wiped(before: View, after: View) -> bool:
     return (
         len(after.entries) == 2
         and before.entries[:2] != after.entries
-        and before.holds(Position(after.entries[1].index, after.entries[1].term))
+        and before.holds(RaftPosition(after.entries[1].index, after.entries[1].term))
     )
 
 
-def _missing(before: View, after: View) -> list[Position]:
+def _missing(before: View, after: View) -> list[RaftPosition]:
     """Entries that a voter held before and no longer holds."""
     if after.entries[: len(before.entries)] == before.entries:
         return []
-    positions = (Position(entry.index, entry.term) for entry in before.entries)
+    positions = (RaftPosition(entry.index, entry.term) for entry in before.entries)
     return [position for position in positions if not after.holds(position)]
 
 
 def _verified(before: View, after: View, message: Message | None) -> int:
     """Return the index up to which a message proves that a journal matches the sender's."""
     match message:
-        case AppendEntries(previous=Position(index=index), entries=entries):
+        case AppendEntries(previous=RaftPosition(index=index), entries=entries):
             return index + len(entries)
         case InstallSnapshot() if after.entries[:2] != before.entries[:2]:
             return after.entries[1].index
     return 0
 
 
-def _position(view: View, index: int) -> Position | None:
+def _position(view: View, index: int) -> RaftPosition | None:
     term = view.term_at(index)
-    return None if term is None else Position(index, term)
+    return None if term is None else RaftPosition(index, term)
 
 
 def _joined(names: Sequence[str]) -> str:

@@ -6,10 +6,10 @@ import os
 import shutil
 from datetime import UTC, datetime
 
-from millstream_server.cli.commands.logs.shipping.files.context import Context
-from millstream_server.cli.commands.logs.shipping.files.report import Report
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.files.store import PositionStore, unidentified
-from millstream_server.cli.commands.logs.shipping.files.tracker import Tracker
+from millstream_server.cli.commands.logs.shipping.files.tracker import LogTracker
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.output import Output
 
@@ -57,17 +57,17 @@ class Machine:
         deleted_bytes_max=None,
     ):
         self.crash()
-        self.report = Report(Output(stderr=self.stderr, quiet=True))
+        self.report = ShipReport(Output(stderr=self.stderr, quiet=True))
         options = ShipOptions(topic, None, "web-1", UTC, self.state)
         patterns = [str(self.folder / pattern)]
-        self.context = Context(options, patterns, follow, again, self, self.report, descriptors)
+        self.context = ShipContext(options, patterns, follow, again, self, self.report, descriptors)
         self.context.deleted_bytes_max = deleted_bytes_max
         self.store = PositionStore(self.state, topic)
         if topic == unidentified("logs"):
             self.store.assume_last_destination()
         else:
             self.store.switch_to(topic)
-        self.tracker = Tracker(self.context, self.store)
+        self.tracker = LogTracker(self.context, self.store)
 
     def crash(self):
         if self.tracker:

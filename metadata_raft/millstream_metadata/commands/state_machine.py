@@ -27,7 +27,7 @@ class MetadataStateMachine:
         self.snapshot_bytes = 0
 
     def apply(self, index: int, entry: bytes) -> bytes:
-        """See ``StateMachine``. Raises NewerMetadataError, which stops the process."""
+        """Apply a committed entry. Raises NewerMetadataError, which stops the process."""
         applied: Applied = apply_entry(self._image, entry)
         self._image = applied.image
         self._steps.append(applied.delta)
@@ -40,7 +40,7 @@ class MetadataStateMachine:
         return data
 
     def restore(self, snapshot: bytes) -> None:
-        """See ``StateMachine``. Raises CorruptImageError or NewerMetadataError."""
+        """Replace the image with a snapshot's. Raises CorruptImageError or NewerMetadataError."""
         before, self._image = self._image, decode_image(snapshot)
         self._steps.append(delta_between(before, self._image))
 

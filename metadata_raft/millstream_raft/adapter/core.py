@@ -30,17 +30,17 @@ from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
     EntriesLost,
-    Envelope,
     InstallSnapshot,
     LeaderLeaves,
     LogEntry,
     Message,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     RequestVote,
 )
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.journal import Journal
-from millstream_raft.storage.snapshot_file import Snapshot, SnapshotFile
+from millstream_raft.storage.snapshot_file import RaftSnapshot, SnapshotFile
 from millstream_raft.storage.vote import VoteFile
 
 # A voter is silent once it has not responded to the leader for this long. That is about 60
@@ -73,12 +73,12 @@ class RaftCore:
         apply: Callable[[int, bytes], list[bytes]],
         dump: Callable[[], bytes],
         restore: Callable[[int, bytes], None],
-        send: Callable[[int, Envelope], bool],
+        send: Callable[[int, RaftEnvelope], bool],
         config: RaftConfig,
         clock: Clock,
         random: Random,
         fail_stop: FailStop,
-        rules: frozenset[Rule] = ALL_RULES,
+        rules: frozenset[RaftRule] = ALL_RULES,
         formatted_with: Membership | None = None,
     ) -> None:
         """``voter_ids`` are the initial voters of the quorum. ``formatted_with`` is the membership
@@ -150,7 +150,7 @@ class RaftCore:
             and self.node_id in self.membership.voters
         )
 
-    def receive(self, sender: int, envelope: Envelope) -> None:
+    def receive(self, sender: int, envelope: RaftEnvelope) -> None:
         """Process a message from another metadata node. The sender need not be a member as far as
         this node knows, because this node's log may be too old."""
         self._enter()
@@ -186,7 +186,7 @@ class RaftCore:
         if is_follower and shows_loss(envelope, self.term, self.peer(sender)[1]):
             self._send_message(sender, EntriesLost(self._journal.last_index))
 
-    def _note_for_backoff(self, sender: int, envelope: Envelope, now_ms: int) -> None:
+    def _note_for_backoff(self, sender: int, envelope: RaftEnvelope, now_ms: int) -> None:
         voters = self.membership.voters
         if sender not in voters:
             return
@@ -250,9 +250,9 @@ class RaftCore:
     def _check_change(self, before: Membership, wanted: Membership) -> None:
         if not self.leads or self._left_term is not None:
             raise NotProposed("this node is not the leader", self.leader_id)
-        if Rule.OWN_TERM_BEFORE_CHANGE in self._rules and not self.leads_and_is_current:
+        if RaftRule.OWN_TERM_BEFORE_CHANGE in self._rules and not self.leads_and_is_current:
             raise NotProposed("the leader has not committed an entry of its term yet")
-        if Rule.ONE_CHANGE_AT_A_TIME in self._rules and before.index > self.commit_index:
+        if RaftRule.ONE_CHANGE_AT_A_TIME in self._rules and before.index > self.commit_index:
             raise NotProposed("the previous change of the members is not committed yet")
         if wanted.index != before.index:
             raise NotProposed("the members have changed in the meantime")
@@ -412,14 +412,14 @@ class RaftCore:
         except Exception as error:  # noqa: BLE001 - this node's state would diverge
             self.fail(f"applying entry {index} raised {error!r}")
 
-    def dump(self, last: LogEntry, previous: LogEntry) -> Snapshot:
+    def dump(self, last: LogEntry, previous: LogEntry) -> RaftSnapshot:
         """A snapshot of the state, whose last two entries are these."""
         try:
-            return Snapshot(last, previous, self._dump(), self._history.logged_at(last.index))
+            return RaftSnapshot(last, previous, self._dump(), self._history.logged_at(last.index))
         except Exception as error:  # noqa: BLE001 - the state can no longer be trusted
             self.fail(f"dumping the state raised {error!r}")
 
-    def restore(self, snapshot: Snapshot) -> None:
+    def restore(self, snapshot: RaftSnapshot) -> None:
         """Replace the state."""
         try:
             self._restore(snapshot.last.index, snapshot.state)
@@ -439,13 +439,13 @@ class RaftCore:
         return (
             peer in self.membership.voters
             or self.leads_and_is_current
-            or Rule.OWN_TERM_BEFORE_LEARNERS not in self._rules
+            or RaftRule.OWN_TERM_BEFORE_LEARNERS not in self._rules
         )
 
     def _send_message(self, peer: int, message: Message) -> bool:
         # Others may rely on the message, so everything in the log must be on this disk first.
         self._journal.sync()
-        return self._send(peer, Envelope(self.term, message))
+        return self._send(peer, RaftEnvelope(self.term, message))
 
     def _deliver(self, node: VoterNode, message: Message) -> None:
         from_leader = (
@@ -498,7 +498,7 @@ class RaftCore:
             last_applied=self.applied_index,
             next_index=self._members.next_index(sender),
             from_member=sender in self.membership.members,
-            last_entry=Position(last.index, last.term),
+            last_entry=RaftPosition(last.index, last.term),
         )
 
     def _enter(self) -> None:

@@ -7,7 +7,7 @@ from millstream_raft.raft_messages import (
     AppendReply,
     InstallSnapshot,
     Message,
-    Position,
+    RaftPosition,
     RequestVote,
     VoteGranted,
 )
@@ -29,7 +29,7 @@ def from_pysyncobj(message: dict[str, Any]) -> Message | None:
         case "append_entries" if "prevLogIdx" in message:
             previous = None
             if message["prevLogIdx"] is not None:
-                previous = Position(message["prevLogIdx"], message["prevLogTerm"])
+                previous = RaftPosition(message["prevLogIdx"], message["prevLogTerm"])
             return AppendEntries(
                 message["term"], message["commit_index"], previous, tuple(message["entries"])
             )

@@ -137,7 +137,7 @@ class _RandomModule:
 
 class _FalseAlarm(logging.Filter):
     """Drops PySyncObj's warning that it truncates applied entries. PySyncObj attempts this for
-    every duplicate message, but the journal ignores it (``Rule.TRUNCATE_ONLY_ON_CONFLICT``)."""
+    every duplicate message, but the journal ignores it (``RaftRule.TRUNCATE_ONLY_ON_CONFLICT``)."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         return not str(record.msg).startswith("truncating already-applied")

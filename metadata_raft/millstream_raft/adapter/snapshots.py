@@ -8,7 +8,7 @@ from millstream_raft.interfaces import FailStop
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import LogEntry
 from millstream_raft.storage.snapshot_file import (
-    Snapshot,
+    RaftSnapshot,
     SnapshotAssembly,
     SnapshotFile,
     SnapshotSender,
@@ -25,8 +25,8 @@ class PySyncObjSnapshots:
     def __init__(
         self,
         snapshots: SnapshotFile,
-        dump: Callable[[LogEntry, LogEntry], Snapshot],
-        restore: Callable[[Snapshot], None],
+        dump: Callable[[LogEntry, LogEntry], RaftSnapshot],
+        restore: Callable[[RaftSnapshot], None],
         fail_stop: FailStop,
         config: RaftConfig,
     ) -> None:

@@ -12,7 +12,7 @@ from msgspec import Struct
 from millstream_raft.membership.members import Membership
 
 
-class Announcement(Struct, frozen=True):
+class AnnouncedAddress(Struct, frozen=True):
     """The address in the hello of an open stream from another node."""
 
     address: str
@@ -20,7 +20,7 @@ class Announcement(Struct, frozen=True):
     membership_index: int
 
 
-class Route(Struct, frozen=True):
+class PeerRoute(Struct, frozen=True):
     """The connection to keep to another metadata node."""
 
     address: str
@@ -44,7 +44,9 @@ class AddressBook(Struct, frozen=True):
     #: The address that this node advertises; empty if it listens on all interfaces without one.
     advertised: str = ""
 
-    def resolve(self, membership: Membership, announced: Mapping[int, Announcement]) -> Membership:
+    def resolve(
+        self, membership: Membership, announced: Mapping[int, AnnouncedAddress]
+    ) -> Membership:
         """Return the membership with the addresses to use. An address is empty if it is unknown."""
         preferred: dict[int, str] = {}
         if membership.index == 0:
@@ -63,12 +65,12 @@ class AddressBook(Struct, frozen=True):
         return Membership(membership.index, voters, learners)
 
     def routes(
-        self, membership: Membership, announced: Mapping[int, Announcement]
-    ) -> dict[int, Route]:
+        self, membership: Membership, announced: Mapping[int, AnnouncedAddress]
+    ) -> dict[int, PeerRoute]:
         """Return the connections to keep, by node id. A member connects to all other members. Every
         node also responds to the nodes that connect to it, because its log may be too old to name
         the leader."""
-        routes = {peer: Route(hello.address, True) for peer, hello in announced.items()}
+        routes = {peer: PeerRoute(hello.address, True) for peer, hello in announced.items()}
         if self.node_id in membership.members:
             # The others may have moved too, and no majority could record that.
             guesses = self.configured if membership.index and self._has_moved(membership) else {}
@@ -78,7 +80,7 @@ class AddressBook(Struct, frozen=True):
                     address = hello.address
                 if peer != self.node_id and address:
                     guess = guesses.get(peer, address) if hello is None else address
-                    routes[peer] = Route(address, False, "" if guess == address else guess)
+                    routes[peer] = PeerRoute(address, False, "" if guess == address else guess)
         return routes
 
     def _has_moved(self, membership: Membership) -> bool:

@@ -5,10 +5,10 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_raft.membership.addresses import Route
+from millstream_raft.membership.addresses import PeerRoute
 from millstream_raft.network.transport import ChannelFactory, Events, Link
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_messages import Envelope
+from millstream_raft.raft_messages import RaftEnvelope
 
 
 class Links:
@@ -16,7 +16,7 @@ class Links:
 
     def __init__(
         self,
-        hello: Callable[[int, Route], wire.RaftHello],
+        hello: Callable[[int, PeerRoute], wire.RaftHello],
         events: Events,
         config: RaftConfig,
         channel_factory: ChannelFactory,
@@ -26,10 +26,10 @@ class Links:
         self._events = events
         self._config = config
         self._channel_factory = channel_factory
-        self._links: dict[int, tuple[Route, Link]] = {}
+        self._links: dict[int, tuple[PeerRoute, Link]] = {}
         self._closing: set[asyncio.Task[None]] = set()
 
-    def keep(self, routes: Mapping[int, Route]) -> None:
+    def keep(self, routes: Mapping[int, PeerRoute]) -> None:
         """Keep a link for each of these routes, and close all other links."""
         for peer, (route, link) in list(self._links.items()):
             wanted = routes.get(peer)
@@ -50,7 +50,7 @@ class Links:
                 self._links[peer] = (route, link)
                 link.start()
 
-    def send(self, peer: int, envelope: Envelope) -> None:
+    def send(self, peer: int, envelope: RaftEnvelope) -> None:
         """Send a message. It is dropped if there is no connection to that node."""
         if peer in self._links:
             self._links[peer][1].send(envelope)

@@ -12,12 +12,12 @@ from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
     EntriesLost,
-    Envelope,
     InstallSnapshot,
     LeaderLeaves,
     LogEntry,
     Message,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     RequestVote,
     SnapshotPart,
     TermNotice,
@@ -33,7 +33,7 @@ class MalformedMessage(Exception):
     """Another node sent something that no correct voter sends."""
 
 
-def encode(envelope: Envelope) -> wire.RaftMessage:
+def encode(envelope: RaftEnvelope) -> wire.RaftMessage:
     """Convert a message to Protobuf."""
     out = wire.RaftMessage(sender_term=envelope.sender_term)
     match envelope.message:
@@ -62,13 +62,13 @@ def encode(envelope: Envelope) -> wire.RaftMessage:
     return out
 
 
-def decode(message: wire.RaftMessage) -> Envelope:
+def decode(message: wire.RaftMessage) -> RaftEnvelope:
     """Check and convert a message from Protobuf. Raises MalformedMessage."""
     kind = message.WhichOneof("kind")
     decoder = _DECODERS.get(kind or "")
     if decoder is None:
         raise MalformedMessage("unknown kind of message")
-    return Envelope(_number(message.sender_term, "sender term"), decoder(message))
+    return RaftEnvelope(_number(message.sender_term, "sender term"), decoder(message))
 
 
 def check_command(command: bytes) -> bytes:
@@ -121,7 +121,7 @@ def _decode_append(message: wire.RaftMessage) -> Message:
     return AppendEntries(term, _number(append.commit_index, "commit index"), previous, entries)
 
 
-def _check_entries(term: int, previous: Position | None, entries: Sequence[LogEntry]) -> None:
+def _check_entries(term: int, previous: RaftPosition | None, entries: Sequence[LogEntry]) -> None:
     if previous is None:
         if entries:
             raise MalformedMessage("entries without the position of the entry before them")
@@ -208,7 +208,7 @@ def _term(value: int) -> int:
     return _number(value, "term")
 
 
-def _position(message: wire.RaftPosition) -> Position:
+def _position(message: wire.RaftPosition) -> RaftPosition:
     if message.index < 1:
         raise MalformedMessage("the index is zero")
-    return Position(_number(message.index, "index"), _number(message.term, "term"))
+    return RaftPosition(_number(message.index, "index"), _number(message.term, "term"))

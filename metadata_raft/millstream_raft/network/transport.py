@@ -19,10 +19,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
-from millstream_raft.membership.addresses import Announcement
+from millstream_raft.membership.addresses import AnnouncedAddress
 from millstream_raft.network.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_messages import AppendEntries, Envelope, InstallSnapshot
+from millstream_raft.raft_messages import AppendEntries, InstallSnapshot, RaftEnvelope
 
 _log = structlog.get_logger()
 #: Messages are coalesced up to this size. It and the largest message are both below 4 MiB.
@@ -83,7 +83,7 @@ class Receiver(Protocol):
     def check_caller(self, hello: wire.RaftHello) -> None:
         """Raise ServiceError unless this node accepts messages from the sender of this hello."""
 
-    def message_arrived(self, sender: int, envelope: Envelope) -> None:
+    def message_arrived(self, sender: int, envelope: RaftEnvelope) -> None:
         """A message from a node arrived. Called in the order in which that node sent them."""
 
     def callers_changed(self) -> None:
@@ -95,14 +95,14 @@ class PeerQueue:
 
     def __init__(self, config: RaftConfig) -> None:
         self._config = config
-        self._waiting: deque[tuple[Envelope, int]] = deque()
+        self._waiting: deque[tuple[RaftEnvelope, int]] = deque()
         self._bytes = 0
         self.changed = asyncio.Event()
 
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def put(self, envelope: Envelope) -> bool:
+    def put(self, envelope: RaftEnvelope) -> bool:
         """Add a message. False if it was dropped because the queue is full."""
         size = _size(envelope)
         limit = self._config.queue_bytes_max
@@ -115,9 +115,9 @@ class PeerQueue:
         self.changed.set()
         return True
 
-    def take(self) -> list[Envelope]:
+    def take(self) -> list[RaftEnvelope]:
         """Remove and return the oldest messages, as many as fit into one request."""
-        taken: list[Envelope] = []
+        taken: list[RaftEnvelope] = []
         size = 0
         while self._waiting:
             envelope, following = self._waiting[0]
@@ -180,7 +180,7 @@ class Link:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
-    def send(self, envelope: Envelope) -> None:
+    def send(self, envelope: RaftEnvelope) -> None:
         """Send a message. It is dropped if there is no connection or the queue is full."""
         if self._connected:
             self._queue.put(envelope)
@@ -282,7 +282,7 @@ class RaftServicer:
         #: The report in the hello of each voter's newest stream, for as long as that is open.
         self.metadata_versions: dict[int, MetadataVersionReport] = {}
         #: The address in the hello of each node's newest stream, for as long as that is open.
-        self.announced: dict[int, Announcement] = {}
+        self.announced: dict[int, AnnouncedAddress] = {}
         #: The number of each voter's newest stream. Older streams are aborted.
         self._stream_numbers: dict[int, int] = {}
 
@@ -342,7 +342,7 @@ class RaftServicer:
         self.metadata_versions[sender] = hello.metadata_versions
         self.announced.pop(sender, None)
         if hello.address:
-            self.announced[sender] = Announcement(hello.address, hello.membership_index)
+            self.announced[sender] = AnnouncedAddress(hello.address, hello.membership_index)
         self._receiver.callers_changed()
 
         def forget(_: object) -> None:
@@ -380,7 +380,7 @@ class RaftServicer:
             self._receiver.message_arrived(sender, envelope)
 
 
-def _size(envelope: Envelope) -> int:
+def _size(envelope: RaftEnvelope) -> int:
     match envelope.message:
         case AppendEntries(entries=entries):
             return _OVERHEAD_BYTES + sum(_OVERHEAD_BYTES + len(entry[0]) for entry in entries)

@@ -33,7 +33,7 @@ from millstream_raft.consensus import (
 from millstream_raft.directory_errors import REPLACE_DISK, ForeignDirectory, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
-from millstream_raft.membership.addresses import AddressBook, Route
+from millstream_raft.membership.addresses import AddressBook, PeerRoute
 from millstream_raft.membership.members import Membership, initial_membership
 from millstream_raft.network.links import Links
 from millstream_raft.network.transport import ChannelFactory, RaftServicer
@@ -42,23 +42,23 @@ from millstream_raft.node.raft_driver import (
     Answered,
     Committed,
     LeadershipSeen,
-    Leaving,
     MembersSeen,
     MessageArrived,
     Outcome,
+    OutgoingMessage,
     PeerConnected,
     PeerDisconnected,
     RaftDriver,
-    Replica,
+    RaftReplica,
+    ResignRequest,
     Restored,
-    Sent,
-    SteppingDown,
+    StepDownRequest,
 )
 from millstream_raft.node.raft_thread import RaftThread
 from millstream_raft.protocol.non_voting import was_formatted_again
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_messages import Envelope
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.raft_messages import RaftEnvelope
+from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.directory import check_directory
 from millstream_raft.storage.journal import Journal
 from millstream_raft.storage.snapshot_file import SnapshotFile
@@ -88,7 +88,7 @@ class PySyncObjConsensus:
         advertised: str = "",
         version: str = "",
         metadata_versions: MetadataVersionReport | None = None,
-        rules: frozenset[Rule] = ALL_RULES,
+        rules: frozenset[RaftRule] = ALL_RULES,
     ) -> None:
         """``advertised`` is this node's own host:port, if it is known. ``version`` (of Millstream)
         and ``metadata_versions`` are sent to the other nodes. ``start`` opens the files and
@@ -134,45 +134,45 @@ class PySyncObjConsensus:
 
     @property
     def node_id(self) -> int:
-        """See ``Consensus``."""
+        """The node id of this voter."""
         return self._node_id
 
     @property
     def leader_id(self) -> int | None:
-        """See ``Consensus``."""
+        """The leader as far as this node knows, or None."""
         return self._seen.leader_id
 
     @property
     def is_leader(self) -> bool:
-        """See ``Consensus``."""
+        """True while this node leads, and has applied the entries of all earlier terms."""
         return self._seen.is_leader
 
     @property
     def term(self) -> int:
-        """See ``Consensus``."""
+        """The current term."""
         return self._seen.term
 
     @property
     def membership(self) -> Membership:
-        """See ``Consensus``."""
+        """The newest membership in this node's log."""
         return self._resolved.latest
 
     @property
     def committed_membership(self) -> Membership:
-        """See ``Consensus``."""
+        """The newest membership that this node knows to be committed."""
         return self._resolved.committed
 
     @property
     def initial_voter_ids(self) -> frozenset[int]:
-        """See ``Consensus``."""
+        """The voters with which the quorum was formed."""
         return self._initial_voter_ids
 
     def on_leadership(self, callback: LeadershipCallback) -> None:
-        """See ``Consensus``."""
+        """Add a callback for every change of ``is_leader``."""
         self._callbacks.append(callback)
 
     def on_commit(self, listener: CommitListener) -> None:
-        """See ``Consensus``."""
+        """Set the listener for committed entries, before ``start``."""
         self._listener = listener
 
     @property
@@ -198,7 +198,7 @@ class PySyncObjConsensus:
         }
 
     async def start(self) -> None:
-        """See ``Consensus``. The server given to ``register`` should be running already."""
+        """Load the state and join the quorum. The server of ``register`` should be running."""
         self._loop = asyncio.get_running_loop()
         opened: asyncio.Future[RaftDriver] = self._loop.create_future()
         self._opening = opened
@@ -208,7 +208,7 @@ class PySyncObjConsensus:
         self._connect()
 
     async def stop(self) -> None:
-        """See ``Consensus``."""
+        """Close the links and stop the Raft thread. Pending proposals fail."""
         self._servicer.stop()
         if not self._running:
             return
@@ -222,10 +222,10 @@ class PySyncObjConsensus:
         self._lead(LeadershipSeen(False, None, self._seen.term))
 
     async def resign(self) -> bool:
-        """See ``Consensus``."""
+        """Transfer the leadership before a stop. Returns True if another voter now leads."""
         if not self._running or not self._seen.is_leader or len(self.membership.voters) == 1:
             return False
-        self._thread.put(Leaving())
+        self._thread.put(ResignRequest())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._config.election_timeout_max_ms / 1000):
                 while self._seen.leader_id in (None, self._node_id):
@@ -234,25 +234,25 @@ class PySyncObjConsensus:
         return self._seen.leader_id not in (None, self._node_id)
 
     async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
-        """See ``Consensus``."""
+        """Commit an entry and return its result. Raises NotProposed or OutcomeUnknown."""
         result, _ = await self._make(entry, timeout_ms, marked=marked)
         return result
 
     async def change_membership(self, wanted: Membership, timeout_ms: int) -> None:
-        """See ``Consensus``."""
+        """Commit a new membership. Raises NotProposed or OutcomeUnknown."""
         await self._make(None, timeout_ms, membership=wanted)
 
     def step_down(self) -> None:
-        """See ``Consensus``."""
-        self._thread.put(SteppingDown())
+        """Ask another voter to become the leader, and continue as a follower."""
+        self._thread.put(StepDownRequest())
 
     async def barrier(self, timeout_ms: int) -> int:
-        """See ``Consensus``."""
+        """Prove leadership with a round trip to a majority, and return the applied index."""
         _, index = await self._make(None, timeout_ms)
         return index
 
     def status(self) -> ConsensusStatus:
-        """See ``Consensus``."""
+        """Return the quorum as this node last saw it."""
         status = self._status
         if status is not None:
             return status
@@ -261,7 +261,7 @@ class PySyncObjConsensus:
     # Events of the transport, on the event loop.
 
     def check_caller(self, hello: wire.RaftHello) -> None:
-        """See ``Receiver``."""
+        """Raise ServiceError unless this node may accept a stream from the caller."""
         if not self._running:
             raise ServiceError(Reason.UNAVAILABLE, "the node is starting")
         initial = self._initial_voter_ids
@@ -286,21 +286,21 @@ class PySyncObjConsensus:
             )
 
     def callers_changed(self) -> None:
-        """See ``Receiver``."""
+        """Update the outgoing links, because the callers' addresses may have changed."""
         self._connect()
 
-    def message_arrived(self, sender: int, envelope: Envelope) -> None:
-        """See ``Receiver``."""
+    def message_arrived(self, sender: int, envelope: RaftEnvelope) -> None:
+        """Pass a message to the Raft thread."""
         if self._running:
             self._thread.put(MessageArrived(sender, envelope))
 
     def peer_connected(self, peer: int) -> None:
-        """See ``Events``."""
+        """Notify the Raft thread that messages can be sent to a peer."""
         _log.info("metadata node connected", node_id=self._node_id, peer_id=peer)
         self._thread.put(PeerConnected(peer))
 
     def peer_disconnected(self, peer: int) -> None:
-        """See ``Events``."""
+        """Notify the Raft thread that a peer is no longer reachable."""
         _log.info("metadata node disconnected", node_id=self._node_id, peer_id=peer)
         self._thread.put(PeerDisconnected(peer))
 
@@ -316,7 +316,7 @@ class PySyncObjConsensus:
         if self._running:
             self._links.keep(book.routes(latest, announced))
 
-    def _hello(self, peer: int, route: Route) -> wire.RaftHello:
+    def _hello(self, peer: int, route: PeerRoute) -> wire.RaftHello:
         # A response announces nothing, or two nodes would keep responding to each other forever.
         address = "" if route.is_response else self.membership.members.get(self._node_id, "")
         return wire.RaftHello(
@@ -394,7 +394,7 @@ class PySyncObjConsensus:
         except OSError as error:
             raise RaftDirectoryError(f"cannot read {self._directory}: {error}") from error
         snapshots.check_reaches(journal.entries[0])
-        replica = Replica(self._state_machine)
+        replica = RaftReplica(self._state_machine)
         core = RaftCore(
             self._node_id,
             identity.voter_ids,
@@ -480,7 +480,7 @@ class PySyncObjConsensus:
     def _dispatch_outcomes(self, outcomes: list[Outcome]) -> None:
         for outcome in outcomes:
             match outcome:
-                case Sent(peer, envelope):
+                case OutgoingMessage(peer, envelope):
                     self._links.send(peer, envelope)
                 case MembersSeen():
                     self._take_members(outcome)

@@ -19,7 +19,7 @@ from millstream_raft.consensus import (
 )
 from millstream_raft.membership.members import Membership
 from millstream_raft.node.group_commit import Proposal, ProposalQueue, decode_batch, encode_batch
-from millstream_raft.raft_messages import Envelope
+from millstream_raft.raft_messages import RaftEnvelope
 from millstream_raft.storage.journal import Journal
 from millstream_raft.storage.snapshot_file import SnapshotFile
 
@@ -31,7 +31,7 @@ class MessageArrived(Struct, frozen=True):
     """A message from another voter."""
 
     sender: int
-    envelope: Envelope
+    envelope: RaftEnvelope
 
 
 class PeerConnected(Struct, frozen=True):
@@ -46,22 +46,22 @@ class PeerDisconnected(Struct, frozen=True):
     peer: int
 
 
-class Leaving(Struct, frozen=True):
+class ResignRequest(Struct, frozen=True):
     """This node is stopping, so another voter should become the leader."""
 
 
-class SteppingDown(Struct, frozen=True):
+class StepDownRequest(Struct, frozen=True):
     """Another voter should become the leader, while this node keeps running."""
 
 
-Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving | SteppingDown
+Event = MessageArrived | PeerConnected | PeerDisconnected | ResignRequest | StepDownRequest
 
 
-class Sent(Struct, frozen=True):
+class OutgoingMessage(Struct, frozen=True):
     """A message to send to a voter. All state that the message relies on is already on disk."""
 
     peer: int
-    envelope: Envelope
+    envelope: RaftEnvelope
 
 
 class Committed(Struct, frozen=True):
@@ -103,10 +103,10 @@ class MembersSeen(Struct, frozen=True):
     committed: Membership
 
 
-Outcome = Sent | Committed | Restored | Answered | LeadershipSeen | MembersSeen
+Outcome = OutgoingMessage | Committed | Restored | Answered | LeadershipSeen | MembersSeen
 
 
-class Replica:
+class RaftReplica:
     """Connects the state machine to the ``RaftCore``, and collects the outcomes."""
 
     def __init__(self, state_machine: StateMachine) -> None:
@@ -131,9 +131,9 @@ class Replica:
         self._state_machine.restore(state)
         self.outcomes.append(Restored(index, state))
 
-    def send(self, peer: int, envelope: Envelope) -> bool:
+    def send(self, peer: int, envelope: RaftEnvelope) -> bool:
         """Collect a message, to be sent after the step."""
-        self.outcomes.append(Sent(peer, envelope))
+        self.outcomes.append(OutgoingMessage(peer, envelope))
         return True
 
     def take_outcomes(self) -> list[Outcome]:
@@ -148,7 +148,7 @@ class RaftDriver:
     def __init__(
         self,
         core: RaftCore,
-        replica: Replica,
+        replica: RaftReplica,
         queue: ProposalQueue,
         journal: Journal,
         snapshots: SnapshotFile,
@@ -175,9 +175,9 @@ class RaftDriver:
                     self._core.connected(peer)
                 case PeerDisconnected(peer):
                     self._core.disconnected(peer)
-                case Leaving():
+                case ResignRequest():
                     self._core.leave()
-                case SteppingDown():
+                case StepDownRequest():
                     self._core.step_down()
         self._core.tick()
         self._observe_leadership()

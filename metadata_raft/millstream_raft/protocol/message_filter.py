@@ -1,10 +1,10 @@
 """Checks and corrects messages from other voters before PySyncObj gets them, to work around its
 known bugs.
 
-Each rule is a small pure function that returns what to do with an arriving message. ``Rule`` names
-it and gives its reason, and each can be switched off alone. The order of ``_INCOMING`` matters: the
-rules about terms come early, because all later ones assume a message of the receiver's own term.
-In this file, "the core" is PySyncObj.
+Each rule is a small pure function that returns what to do with an arriving message. ``RaftRule``
+names it and gives its reason, and each can be switched off alone. The order of ``_INCOMING``
+matters: the rules about terms come early, because all later ones assume a message of the receiver's
+own term. In this file, "the core" is PySyncObj.
 """
 
 from collections.abc import Callable
@@ -15,14 +15,14 @@ from msgspec.structs import replace
 from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
-    Envelope,
     InstallSnapshot,
     Message,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     RequestVote,
     TermNotice,
 )
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 
 
 class NodeView(Struct, frozen=True):
@@ -37,7 +37,7 @@ class NodeView(Struct, frozen=True):
     next_index: int
     #: False if the sender is neither a voter nor a learner in this node's newest membership.
     from_member: bool = True
-    last_entry: Position = Position(1, 0)
+    last_entry: RaftPosition = RaftPosition(1, 0)
 
 
 class Arrival(Struct, frozen=True):
@@ -165,28 +165,28 @@ def ignore_old_snapshot(arrival: Arrival, view: NodeView) -> Arrival:
     return arrival
 
 
-_INCOMING: tuple[tuple[Rule | None, ArrivalRule], ...] = (
+_INCOMING: tuple[tuple[RaftRule | None, ArrivalRule], ...] = (
     (None, ignore_former_members),
-    (Rule.LEARN_NEWER_TERM, learn_newer_term),
+    (RaftRule.LEARN_NEWER_TERM, learn_newer_term),
     (None, drop_spent_notice),
-    (Rule.ACK_OF_THIS_TERM, ack_of_this_term),
-    (Rule.STALE_TERM_NOTICE, stale_term_notice),
-    (Rule.STAY_WITH_LEADER, stay_with_leader),
-    (Rule.BACK_OFF_ONLY_DOWN, back_off_only_down),
-    (Rule.COMMIT_ONLY_VERIFIED, commit_only_verified),
-    (Rule.IGNORE_OLD_SNAPSHOT, ignore_old_snapshot),
+    (RaftRule.ACK_OF_THIS_TERM, ack_of_this_term),
+    (RaftRule.STALE_TERM_NOTICE, stale_term_notice),
+    (RaftRule.STAY_WITH_LEADER, stay_with_leader),
+    (RaftRule.BACK_OFF_ONLY_DOWN, back_off_only_down),
+    (RaftRule.COMMIT_ONLY_VERIFIED, commit_only_verified),
+    (RaftRule.IGNORE_OLD_SNAPSHOT, ignore_old_snapshot),
 )
 
 
 class MessageFilter:
     """Applies the rules to arriving messages. Has no state: the rules use only the ``NodeView``."""
 
-    def __init__(self, rules: frozenset[Rule] = ALL_RULES) -> None:
+    def __init__(self, rules: frozenset[RaftRule] = ALL_RULES) -> None:
         self._incoming = tuple(
             function for rule, function in _INCOMING if rule is None or rule in rules
         )
 
-    def arrive(self, sender: int, envelope: Envelope, view: NodeView) -> Arrival:
+    def arrive(self, sender: int, envelope: RaftEnvelope, view: NodeView) -> Arrival:
         """Apply the rules to a message."""
         arrival = Arrival(sender, envelope.sender_term, envelope.message)
         for rule in self._incoming:

@@ -10,11 +10,11 @@ from millstream_raft.consensus import ConsensusStatus
 from millstream_raft.directory_errors import REPLACE_DISK
 from millstream_raft.interfaces import FailStop
 from millstream_raft.membership.members import Membership
-from millstream_raft.raft_messages import FIRST_ENTRY, AppendReply, Envelope
+from millstream_raft.raft_messages import FIRST_ENTRY, AppendReply, RaftEnvelope
 from millstream_raft.storage.vote import VoteFile
 
 
-def shows_loss(envelope: Envelope, term: int, match_index: int) -> bool:
+def shows_loss(envelope: RaftEnvelope, term: int, match_index: int) -> bool:
     """True if a voter has acknowledged ``match_index`` to this leader, but now rejects entries as
     if its log ended before that index. This proves that its disk lost synced entries: replies
     arrive in the order in which they were sent, and within a term a follower never removes entries

@@ -13,7 +13,7 @@ import os.path
 from millstream_raft.directory_errors import DirectoryDamaged
 from millstream_raft.interfaces import FailStop, File, Files
 from millstream_raft.raft_messages import LogEntry
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.checked_file import read_from_disk, replace_file
 from millstream_raft.storage.journal_format import (
     JournalMark,
@@ -34,7 +34,7 @@ class Journal:
         directory: str,
         files: Files,
         fail_stop: FailStop,
-        rules: frozenset[Rule] = ALL_RULES,
+        rules: frozenset[RaftRule] = ALL_RULES,
         mark: JournalMark | None = None,
     ) -> None:
         """Load the file as invariant 34 (recovery) requires: sync it, drop its cached pages, then
@@ -98,7 +98,7 @@ class Journal:
     def truncate_from(self, position: int) -> None:
         """Ignore a request to remove ``entries`` from a position on. PySyncObj makes this request
         for every message, but only ``append`` truncates, and only on a conflict (S1)."""
-        if Rule.TRUNCATE_ONLY_ON_CONFLICT not in self._rules:
+        if RaftRule.TRUNCATE_ONLY_ON_CONFLICT not in self._rules:
             del self.entries[position:]
 
     def sync(self) -> None:
@@ -130,7 +130,7 @@ class Journal:
         tail: list[LogEntry] = []
         offset = last.index - self.entries[0].index
         if (
-            Rule.KEEP_TAIL_BEHIND_SNAPSHOT in self._rules
+            RaftRule.KEEP_TAIL_BEHIND_SNAPSHOT in self._rules
             and 0 <= offset < len(self.entries)
             and self.entries[offset].term == last.term
         ):

@@ -14,7 +14,7 @@ from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.directory_errors import DirectoryDamaged, RaftDirectoryError
 from millstream_raft.interfaces import FailStop, File, Files
 from millstream_raft.membership.members import Membership, membership_from, membership_message
-from millstream_raft.raft_messages import LogEntry, Position, SnapshotPart
+from millstream_raft.raft_messages import LogEntry, RaftPosition, SnapshotPart
 from millstream_raft.storage.checked_file import (
     decode_checked,
     encode_checked,
@@ -26,7 +26,7 @@ FILE_NAME = "snapshot"
 MAGIC = b"MSRSNAP\0"
 
 
-class Snapshot:
+class RaftSnapshot:
     """A state, the last two entries that were applied to it, and the membership at that point,
     unless that is the initial one."""
 
@@ -41,7 +41,7 @@ class Snapshot:
         self.state = state
 
 
-def encode_snapshot(snapshot: Snapshot) -> bytes:
+def encode_snapshot(snapshot: RaftSnapshot) -> bytes:
     """Encode a snapshot file."""
     message = storage.RaftSnapshotFile(
         last=_entry_message(snapshot.last),
@@ -52,7 +52,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 
 
-def decode_snapshot(data: bytes, name: str) -> Snapshot:
+def decode_snapshot(data: bytes, name: str) -> RaftSnapshot:
     """Decode a snapshot file. Raises DirectoryDamaged or NewerFormat, with ``name`` as the file
     name in the message."""
     content = decode_checked(MAGIC, data, name)
@@ -66,7 +66,7 @@ def decode_snapshot(data: bytes, name: str) -> Snapshot:
         raise DirectoryDamaged(
             f"the last two entries of {name} are {previous.index} and {last.index}"
         )
-    return Snapshot(last, previous, message.state, membership)
+    return RaftSnapshot(last, previous, message.state, membership)
 
 
 class SnapshotFile:
@@ -78,14 +78,14 @@ class SnapshotFile:
         self._files = files
         self._fail_stop = fail_stop
         #: The last snapshot read or received, until ``take`` returns it.
-        self._loaded: Snapshot | None = None
+        self._loaded: RaftSnapshot | None = None
         #: The last entry in the snapshot; None without a file.
-        self.last: Position | None = None
+        self.last: RaftPosition | None = None
         #: The membership in the snapshot; None if it has none.
         self.membership: Membership | None = None
         if files.exists(self._path):
             self._loaded = decode_snapshot(read_from_disk(files, self._path), self._path)
-            self.last = Position(self._loaded.last.index, self._loaded.last.term)
+            self.last = RaftPosition(self._loaded.last.index, self._loaded.last.term)
             self.membership = self._loaded.membership
 
     def check_reaches(self, first_entry: LogEntry) -> None:
@@ -97,17 +97,17 @@ class SnapshotFile:
                 f"ends at entry {reached}: the snapshot was lost or replaced by an older one"
             )
 
-    def take(self) -> Snapshot | None:
+    def take(self) -> RaftSnapshot | None:
         """Return the last snapshot read or received, and drop it from memory. None if it was taken
         before."""
         taken, self._loaded = self._loaded, None
         return taken
 
-    def write(self, snapshot: Snapshot) -> None:
+    def write(self, snapshot: RaftSnapshot) -> None:
         """Replace the file with this snapshot. Durable on return."""
         self._replace(encode_snapshot(snapshot), snapshot)
 
-    def install(self, data: bytes, last: Position) -> bool:
+    def install(self, data: bytes, last: RaftPosition) -> bool:
         """Replace the file with a received snapshot, and keep its content for ``take``. Returns
         False and changes nothing if the snapshot is corrupt or does not end with the entry
         ``last``."""
@@ -132,19 +132,19 @@ class SnapshotFile:
             self._fail_stop(f"cannot open {self._path}: {error}")
         return SnapshotSender(file, self.last, part_bytes_max)
 
-    def _replace(self, data: bytes, snapshot: Snapshot) -> None:
+    def _replace(self, data: bytes, snapshot: RaftSnapshot) -> None:
         try:
             replace_file(self._files, self._path, [data])
         except OSError as error:
             self._fail_stop(f"cannot write {self._path}: {error}")
-        self.last = Position(snapshot.last.index, snapshot.last.term)
+        self.last = RaftPosition(snapshot.last.index, snapshot.last.term)
         self.membership = snapshot.membership
 
 
 class SnapshotSender:
     """Reads a snapshot file in parts, to send it to one voter."""
 
-    def __init__(self, file: File, last: Position, part_bytes_max: int) -> None:
+    def __init__(self, file: File, last: RaftPosition, part_bytes_max: int) -> None:
         self._file = file
         self._last = last
         self._part_bytes_max = part_bytes_max
@@ -169,7 +169,7 @@ class SnapshotAssembly:
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._last: Position | None = None
+        self._last: RaftPosition | None = None
         self._data = bytearray()
 
     def add(self, part: SnapshotPart) -> bytes | None:

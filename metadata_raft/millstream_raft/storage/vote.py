@@ -69,17 +69,17 @@ class VoteFile:
 
     @property
     def non_voting_until(self) -> int:
-        """See ``VoteState``."""
+        """The index up to which the log must be committed before this node votes, or 0."""
         return self._vote_state.non_voting_until
 
     @property
     def journal_mark(self) -> JournalMark | None:
-        """See ``VoteState``."""
+        """The mark of the journal that was stored with the vote, if any."""
         return self._vote_state.journal_mark
 
     @property
     def unseen(self) -> frozenset[int]:
-        """See ``VoteState``."""
+        """The voters from which this node has received no message since it was formatted."""
         return self._vote_state.unseen
 
     def store(self, term: int, voted_for: int | None, mark: JournalMark | None = None) -> None:

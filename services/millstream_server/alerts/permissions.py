@@ -17,7 +17,7 @@ _READ_TOPIC = pb.ACL_OPERATION_READ, pb.ACL_RESOURCE_TYPE_TOPIC
 _ALTER_CLUSTER = pb.ACL_OPERATION_ALTER, pb.ACL_RESOURCE_TYPE_CLUSTER, ""
 
 
-class Permissions:
+class CatalogPermissions:
     """The permissions of one call. An ``owner`` has the form ``User:NAME``, and ``topics`` are the
     entries of a search."""
 

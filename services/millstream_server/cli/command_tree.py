@@ -33,25 +33,25 @@ class Command:
 
 
 @dataclass(frozen=True)
-class Group:
+class CommandGroup:
     """A command that has subcommands."""
 
     name: str
     help: str
-    commands: Sequence["Command | Group"]
+    commands: Sequence["Command | CommandGroup"]
     aliases: Sequence[str] = ()
     # The subcommand that runs if the arguments name none.
     default: str = ""
 
 
 # In the order of the help.
-COMMANDS: Sequence[Command | Group] = (
+COMMANDS: Sequence[Command | CommandGroup] = (
     Command("up", "nodes.up:up", Access.LOCAL),
     Command("search", "logs.search:search", Access.READ, error_exit_code=EXIT_ERROR),
     Command("tail", "logs.tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
     Command("fields", "logs.fields:fields", Access.READ, error_exit_code=EXIT_ERROR),
     Command("patterns", "logs.patterns:patterns", Access.READ, error_exit_code=EXIT_ERROR),
-    Group(
+    CommandGroup(
         "alert",
         "Create, test and mute alerts on log lines.",
         (
@@ -66,7 +66,7 @@ COMMANDS: Sequence[Command | Group] = (
             Command("apply", "alerts.apply:apply", Access.WRITE),
             Command("export", "alerts.apply:export", Access.READ),
             Command("adopt", "alerts.alert:adopt", Access.WRITE),
-            Group(
+            CommandGroup(
                 "destination",
                 "Create, test and delete the receivers of notifications.",
                 (
@@ -83,7 +83,7 @@ COMMANDS: Sequence[Command | Group] = (
     Command("ship", "logs.ship:ship", Access.WRITE, keeps_separator=True),
     Command("produce", "records.produce:produce", Access.WRITE, ("pub",)),
     Command("consume", "records.consume:consume", Access.WRITE, ("sub",)),
-    Group(
+    CommandGroup(
         "topic",
         "List, create, configure and delete topics.",
         (
@@ -109,7 +109,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("topics",),
     ),
-    Group(
+    CommandGroup(
         "group",
         "Inspect consumer groups, and reset or delete their offsets.",
         (
@@ -123,7 +123,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("groups",),
     ),
-    Group(
+    CommandGroup(
         "transaction",
         "List, describe and abort transactions.",
         (
@@ -133,7 +133,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("transactions", "txn"),
     ),
-    Group(
+    CommandGroup(
         "partition",
         "Elect partition leaders and reassign replicas.",
         (
@@ -148,7 +148,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("partitions",),
     ),
-    Group(
+    CommandGroup(
         "broker",
         "Inspect, drain and decommission brokers.",
         (
@@ -159,13 +159,13 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("brokers",),
     ),
-    Group(
+    CommandGroup(
         "node",
         "Unregister a broker or a coordinator.",
         (Command("unregister", "clusters.registration:unregister", Access.CONFIRM),),
         ("nodes",),
     ),
-    Group(
+    CommandGroup(
         "cluster",
         "Describe the cluster, list its problems, and replicate its topics.",
         (
@@ -177,11 +177,11 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("clusters",),
     ),
-    Group(
+    CommandGroup(
         "metadata",
         "Inspect and change the metadata nodes.",
         (
-            Group(
+            CommandGroup(
                 "quorum",
                 "Inspect the Raft quorum of the metadata nodes, and change its voters.",
                 (
@@ -195,7 +195,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
     ),
     Command("restore", "backups.restore:restore", Access.WRITE),
-    Group(
+    CommandGroup(
         "backup",
         "Back up the cluster, and check its backups.\n\n"
         "`millstream backup URL` is short for `millstream backup create URL`.",
@@ -206,7 +206,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         default="create",
     ),
-    Group(
+    CommandGroup(
         "user",
         "Create and delete users, and change their passwords.",
         (
@@ -217,7 +217,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("users",),
     ),
-    Group(
+    CommandGroup(
         "token",
         "Create, list and revoke API tokens.",
         (
@@ -227,7 +227,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("tokens",),
     ),
-    Group(
+    CommandGroup(
         "acl",
         "Allow and deny operations, and explain access decisions.",
         (
@@ -239,7 +239,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("acls",),
     ),
-    Group(
+    CommandGroup(
         "quota",
         "Limit the traffic of users and clients.",
         (
@@ -249,7 +249,7 @@ COMMANDS: Sequence[Command | Group] = (
         ),
         ("quotas",),
     ),
-    Group(
+    CommandGroup(
         "tls",
         "Create certificates for development.",
         (Command("init", "security.tls:init", Access.LOCAL),),
@@ -259,13 +259,13 @@ COMMANDS: Sequence[Command | Group] = (
     Command("health", "clusters.health:health", Access.READ),
     Command("format", "nodes.node:format_", Access.LOCAL),
     Command("serve", "nodes.node:serve", Access.LOCAL),
-    Group(
+    CommandGroup(
         "config",
         "Inspect the configuration of a node.",
         (Command("show", "nodes.config:show", Access.LOCAL),),
         ("configs",),
     ),
-    Group(
+    CommandGroup(
         "log",
         "Dump and verify segment files on this machine.",
         (
@@ -282,7 +282,10 @@ class LazyGroup(TyperGroup):
     """A group that builds each of its commands on first use. By default it is the root group."""
 
     def __init__(
-        self, entries: Sequence[Command | Group] = COMMANDS, default: str = "", **settings: Any
+        self,
+        entries: Sequence[Command | CommandGroup] = COMMANDS,
+        default: str = "",
+        **settings: Any,
     ) -> None:
         super().__init__(**settings)
         self._default = default
@@ -319,7 +322,7 @@ class _CommandWithSeparator(_CommandWithHelp):
 class _LazyCommands(Mapping[str, Any]):
     """Typer's commands by name and by alias."""
 
-    def __init__(self, entries: Sequence[Command | Group]) -> None:
+    def __init__(self, entries: Sequence[Command | CommandGroup]) -> None:
         self._entries = {name: entry for entry in entries for name in (entry.name, *entry.aliases)}
         self._built: dict[str, Any] = {}
 
@@ -335,9 +338,9 @@ class _LazyCommands(Mapping[str, Any]):
         return len(self._entries)
 
 
-def _build(entry: Command | Group, name: str) -> Any:
+def _build(entry: Command | CommandGroup, name: str) -> Any:
     hidden = name != entry.name
-    if isinstance(entry, Group):
+    if isinstance(entry, CommandGroup):
         return LazyGroup(
             entry.commands,
             entry.default,

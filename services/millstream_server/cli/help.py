@@ -22,7 +22,7 @@ _NO_BREAK_SPACE = "\xa0"
 _LITERAL = re.compile(r"`([^`]*)`")
 
 
-class Entry(NamedTuple):
+class HelpEntry(NamedTuple):
     """A subcommand, an argument or an option, with its description."""
 
     term: str
@@ -64,11 +64,11 @@ def subcommands(command: Any) -> dict[str, Any]:
     }
 
 
-def sections(command: Any) -> dict[str, list[Entry]]:
+def sections(command: Any) -> dict[str, list[HelpEntry]]:
     """Return the subcommands, arguments and options of a command, by section title."""
     found = {
         "Commands": [
-            Entry(name, paragraphs(subcommand)[0])
+            HelpEntry(name, paragraphs(subcommand)[0])
             for name, subcommand in subcommands(command).items()
         ],
         "Arguments": [],
@@ -79,8 +79,8 @@ def sections(command: Any) -> dict[str, list[Entry]]:
             title = (
                 (parameter.rich_help_panel or "Options") if _is_option(parameter) else "Arguments"
             )
-            found.setdefault(title, []).append(Entry(_term(parameter), _description(parameter)))
-    found[next(reversed(found))].append(Entry("-h, --help", "Show the help of the command."))
+            found.setdefault(title, []).append(HelpEntry(_term(parameter), _description(parameter)))
+    found[next(reversed(found))].append(HelpEntry("-h, --help", "Show the help of the command."))
     return {title: entries for title, entries in found.items() if entries}
 
 
@@ -131,7 +131,7 @@ def _aligned(term: str) -> str:
     return f"    {term}" if term.startswith("--") else term
 
 
-def _entry_lines(entry: Entry, term_width: int, width: int) -> Iterator[str]:
+def _entry_lines(entry: HelpEntry, term_width: int, width: int) -> Iterator[str]:
     term = _aligned(entry.term)
     if len(term) > term_width:
         yield f"  {term}"

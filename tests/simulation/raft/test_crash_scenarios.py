@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged
-from millstream_raft.rules import Rule
+from millstream_raft.rules import RaftRule
 from tests.fakes.raft_cluster import (
     SCENARIO_RULES,
     Cluster,
@@ -70,7 +70,7 @@ def test_stock_library_loses_the_tail_behind_a_snapshot(tmp_path):
     [
         pytest.param(SCENARIO_RULES, False, id="all rules"),
         pytest.param(
-            SCENARIO_RULES - {Rule.KEEP_TAIL_BEHIND_SNAPSHOT}, True, id="without the rule"
+            SCENARIO_RULES - {RaftRule.KEEP_TAIL_BEHIND_SNAPSHOT}, True, id="without the rule"
         ),
     ],
 )

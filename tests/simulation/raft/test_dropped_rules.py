@@ -4,24 +4,24 @@ changes what happens in a schedule, or how often, takes new ones from there."""
 
 import pytest
 
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from tests.fakes.raft_layer import MEMBERSHIP_RULES, layer_schedule, membership_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_witness import Violation
 
 SEEDS = {
-    Rule.ACK_OF_THIS_TERM: 343,
-    Rule.LEARN_NEWER_TERM: 9,
-    Rule.STALE_TERM_NOTICE: 9,
-    Rule.COMMIT_ONLY_VERIFIED: 94,
-    Rule.BACK_OFF_ONLY_DOWN: 7,
-    Rule.IGNORE_OLD_SNAPSHOT: 403,
-    Rule.STAY_WITH_LEADER: 30,
-    Rule.TRUNCATE_ONLY_ON_CONFLICT: 46,
-    Rule.KEEP_TAIL_BEHIND_SNAPSHOT: 64,
-    Rule.ONE_CHANGE_AT_A_TIME: 14,
-    Rule.OWN_TERM_BEFORE_CHANGE: 5,
-    Rule.OWN_TERM_BEFORE_LEARNERS: 47,
+    RaftRule.ACK_OF_THIS_TERM: 343,
+    RaftRule.LEARN_NEWER_TERM: 9,
+    RaftRule.STALE_TERM_NOTICE: 9,
+    RaftRule.COMMIT_ONLY_VERIFIED: 94,
+    RaftRule.BACK_OFF_ONLY_DOWN: 7,
+    RaftRule.IGNORE_OLD_SNAPSHOT: 403,
+    RaftRule.STAY_WITH_LEADER: 30,
+    RaftRule.TRUNCATE_ONLY_ON_CONFLICT: 46,
+    RaftRule.KEEP_TAIL_BEHIND_SNAPSHOT: 64,
+    RaftRule.ONE_CHANGE_AT_A_TIME: 14,
+    RaftRule.OWN_TERM_BEFORE_CHANGE: 5,
+    RaftRule.OWN_TERM_BEFORE_LEARNERS: 47,
 }
 
 

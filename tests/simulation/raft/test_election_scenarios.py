@@ -2,13 +2,13 @@
 
 import pytest
 
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode
 
 A, B, C = 1, 2, 3
 
 
-def timed_cluster(rules: frozenset[Rule] = ALL_RULES) -> Cluster:
+def timed_cluster(rules: frozenset[RaftRule] = ALL_RULES) -> Cluster:
     """Nodes that stand for election by themselves, with the production times."""
 
     def make(cluster, node_id):
@@ -47,7 +47,7 @@ def test_one_leader_is_elected_and_stays():
     ("rules", "disturbs"),
     [
         pytest.param(ALL_RULES, False, id="all rules"),
-        pytest.param(ALL_RULES - {Rule.STAY_WITH_LEADER}, True, id="without the rule"),
+        pytest.param(ALL_RULES - {RaftRule.STAY_WITH_LEADER}, True, id="without the rule"),
     ],
 )
 def test_deaf_node_does_not_depose_the_leader(rules, disturbs):
@@ -85,9 +85,9 @@ def test_node_that_was_deaf_joins_again():
     ("rules", "learns"),
     [
         pytest.param(SCENARIO_RULES, True, id="all rules"),
-        pytest.param(SCENARIO_RULES - {Rule.STALE_TERM_NOTICE}, False, id="without the notice"),
+        pytest.param(SCENARIO_RULES - {RaftRule.STALE_TERM_NOTICE}, False, id="without the notice"),
         pytest.param(
-            SCENARIO_RULES - {Rule.LEARN_NEWER_TERM}, False, id="without learning from it"
+            SCENARIO_RULES - {RaftRule.LEARN_NEWER_TERM}, False, id="without learning from it"
         ),
     ],
 )

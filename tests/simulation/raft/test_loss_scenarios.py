@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from millstream_raft.rules import Rule
+from millstream_raft.rules import RaftRule
 from tests.fakes.raft_cluster import (
     SCENARIO_RULES,
     Cluster,
@@ -143,11 +143,13 @@ def back_off_never_ends(make: NodeFactory) -> bool:
 
 SCENARIOS = [
     pytest.param(
-        resend_truncates_acknowledged, Rule.TRUNCATE_ONLY_ON_CONFLICT, id="S1 resend truncates"
+        resend_truncates_acknowledged, RaftRule.TRUNCATE_ONLY_ON_CONFLICT, id="S1 resend truncates"
     ),
-    pytest.param(snapshot_commits_unverified, Rule.COMMIT_ONLY_VERIFIED, id="S2 snapshot commits"),
-    pytest.param(stale_acknowledgement_counts, Rule.ACK_OF_THIS_TERM, id="S3 stale ack counts"),
-    pytest.param(back_off_never_ends, Rule.BACK_OFF_ONLY_DOWN, id="S11 back-off livelock"),
+    pytest.param(
+        snapshot_commits_unverified, RaftRule.COMMIT_ONLY_VERIFIED, id="S2 snapshot commits"
+    ),
+    pytest.param(stale_acknowledgement_counts, RaftRule.ACK_OF_THIS_TERM, id="S3 stale ack counts"),
+    pytest.param(back_off_never_ends, RaftRule.BACK_OFF_ONLY_DOWN, id="S11 back-off livelock"),
 ]
 
 

@@ -9,7 +9,7 @@ from millstream_raft.consensus import NotProposed
 from millstream_raft.joining.disk_recovery import NotRecoverable
 from millstream_raft.joining.new_member import joining_point
 from millstream_raft.membership.members import Membership
-from millstream_raft.rules import Rule
+from millstream_raft.rules import RaftRule
 from millstream_raft.storage.directory import format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode
@@ -19,7 +19,7 @@ from tests.fakes.raft_membership_bugs import removal_before_commit
 A, B, C, D = 1, 2, 3, 4
 
 
-def led_by_a(voters: Collection[int], without: Rule | None = None) -> Cluster:
+def led_by_a(voters: Collection[int], without: RaftRule | None = None) -> Cluster:
     """Return four nodes, of which these vote."""
     cluster = Cluster(partial(member_node, voters=voters, rules=SCENARIO_RULES - {without}), 4)
     cluster[A].campaign()
@@ -54,7 +54,7 @@ def elects_a_leader(cluster: Cluster, nodes: Collection[int]) -> bool:
     return any(cluster[node].is_current for node in nodes)
 
 
-def lost_by_changes_in_two_terms(without: Rule | None) -> list[str]:
+def lost_by_changes_in_two_terms(without: RaftRule | None) -> list[str]:
     """The flaw of single-server changes (Ongaro, raft-dev, 2015). Two leaders each remove one of
     four voters, so {A, C} and {B, D} are both majorities."""
     cluster = led_by_a((A, B, C, D), without)
@@ -71,11 +71,11 @@ def lost_by_changes_in_two_terms(without: Rule | None) -> list[str]:
 
 
 def test_change_before_the_first_commit_of_a_term_loses_a_committed_entry():
-    assert lost_by_changes_in_two_terms(Rule.OWN_TERM_BEFORE_CHANGE) == ["value"]
+    assert lost_by_changes_in_two_terms(RaftRule.OWN_TERM_BEFORE_CHANGE) == ["value"]
     assert lost_by_changes_in_two_terms(None) == []
 
 
-def lost_by_overlapping_changes(without: Rule | None) -> list[str]:
+def lost_by_overlapping_changes(without: RaftRule | None) -> list[str]:
     """An isolated leader removes both other voters, and commits alone."""
     cluster = led_by_a((A, B, C), without)
     connect_only(cluster)
@@ -88,11 +88,11 @@ def lost_by_overlapping_changes(without: Rule | None) -> list[str]:
 
 
 def test_overlapping_changes_lose_a_committed_entry():
-    assert lost_by_overlapping_changes(Rule.ONE_CHANGE_AT_A_TIME) == ["value"]
+    assert lost_by_overlapping_changes(RaftRule.ONE_CHANGE_AT_A_TIME) == ["value"]
     assert lost_by_overlapping_changes(None) == []
 
 
-def survives_an_unfinished_promotion(without: Rule | None) -> bool:
+def survives_an_unfinished_promotion(without: RaftRule | None) -> bool:
     """Only A has the promotion of D, so A needs D's vote, and C needs A's. The next leader reaches
     only D before it fails."""
     cluster = led_by_a((A, B, C), without)
@@ -108,7 +108,7 @@ def survives_an_unfinished_promotion(without: Rule | None) -> bool:
 
 
 def test_learner_with_the_newest_log_would_block_every_election():
-    assert not survives_an_unfinished_promotion(Rule.OWN_TERM_BEFORE_LEARNERS)
+    assert not survives_an_unfinished_promotion(RaftRule.OWN_TERM_BEFORE_LEARNERS)
     assert survives_an_unfinished_promotion(None)
 
 

@@ -9,7 +9,7 @@ import logging
 
 import pytest
 
-from millstream_raft.rules import Rule
+from millstream_raft.rules import RaftRule
 from tests.fakes.raft_layer import layer_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_stock import stock_schedule
@@ -67,7 +67,7 @@ def test_random_schedules_find_the_faults_of_the_stock_library(name, voters, see
 
 
 def test_random_schedules_find_a_rule_that_is_missing():
-    dropped = {Rule.TRUNCATE_ONLY_ON_CONFLICT}
+    dropped = {RaftRule.TRUNCATE_ONLY_ON_CONFLICT}
     campaign = Campaign(lambda seed: layer_schedule(seed, dropped=dropped))
     campaign.play(iter(range(1, 60)))
     assert campaign.all.found

@@ -29,7 +29,7 @@ from contextlib import nullcontext
 from itertools import count as numbers
 from typing import Any
 
-from millstream_raft.rules import Rule
+from millstream_raft.rules import RaftRule
 from tests.fakes.raft_layer import (
     MEMBERSHIP_RULES,
     layer_schedule,
@@ -55,7 +55,7 @@ def maker(stock: bool, nodes: int, drop: str, plant: str) -> Callable[[int], Sch
     rule or a planted bug gets the kind of schedule that can find it."""
     if stock:
         return lambda seed: stock_schedule(seed, nodes or voters_of(seed))
-    dropped = {Rule[drop]} if drop else set()
+    dropped = {RaftRule[drop]} if drop else set()
     changes = os.environ.get("CHANGES", "")
     if not changes and (drop or plant):
         changes = "1" if plant or dropped <= MEMBERSHIP_RULES else "0"
@@ -100,7 +100,7 @@ def break_each(variable: str, first: int, nodes: int, seeds: int, minutes: int) 
     combined result line."""
     results: dict[str, dict[str, Any]] = {}
     begin = time.monotonic()
-    for name in Rule.__members__ if variable == "drop" else BUGS:
+    for name in RaftRule.__members__ if variable == "drop" else BUGS:
         drop, plant = (name, "") if variable == "drop" else ("", name)
         campaign = Campaign(maker(False, nodes, drop, plant))
         with BUGS[plant]() if plant else nullcontext():
@@ -124,7 +124,7 @@ def main() -> int:
     first, stock = integer("FIRST_SEED", 1), bool(integer("STOCK", 0))
     has_fixed_voters = stock or choice("CHANGES", ["0", "1"]) == "0"
     nodes = int(choice("NODES", list("345" if has_fixed_voters else "12345")) or 0)
-    drop, plant = choice("DROP", ["all", *Rule.__members__]), choice("PLANT", ["all", *BUGS])
+    drop, plant = choice("DROP", ["all", *RaftRule.__members__]), choice("PLANT", ["all", *BUGS])
     if sum(map(bool, (stock, drop, plant))) > 1:
         raise SystemExit("set only one of STOCK, DROP and PLANT")
     logging.disable(logging.CRITICAL)  # The Raft library would log every injected fault.

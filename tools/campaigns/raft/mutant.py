@@ -18,7 +18,7 @@ from millstream_raft.membership import changes
 from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_messages import LogEntry
 from millstream_raft.storage.journal import Journal
-from millstream_raft.storage.snapshot_file import Snapshot
+from millstream_raft.storage.snapshot_file import RaftSnapshot
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command
@@ -62,8 +62,8 @@ def drop_the_membership_from_snapshots() -> None:
     """Write snapshots without the membership, so that a change is lost with its log entry."""
     real = RaftCore.dump
 
-    def dump(self: RaftCore, last: LogEntry, previous: LogEntry) -> Snapshot:
-        return Snapshot(last, previous, real(self, last, previous).state, None)
+    def dump(self: RaftCore, last: LogEntry, previous: LogEntry) -> RaftSnapshot:
+        return RaftSnapshot(last, previous, real(self, last, previous).state, None)
 
     RaftCore.dump = dump  # type: ignore[method-assign]
 

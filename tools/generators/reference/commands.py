@@ -21,7 +21,7 @@ def leaf_commands(group: Any, path: str) -> Iterator[tuple[str, Any]]:
             yield f"{path} {name}", command
 
 
-def parameter_table(entries: Iterable[command_help.Entry], title: str = "option") -> str:
+def parameter_table(entries: Iterable[command_help.HelpEntry], title: str = "option") -> str:
     return table((title, "meaning"), ((f"`{term}`", text) for term, text in entries))
 
 

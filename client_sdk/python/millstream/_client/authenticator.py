@@ -15,7 +15,7 @@ import grpc
 
 from millstream._client.clock import Clock
 from millstream._client.config import ClientConfig
-from millstream._client.credential_sources import Credential, Source, TokenFile
+from millstream._client.credential_sources import Credential, CredentialSource, TokenFile
 from millstream._client.retry import Backoff, Random
 from millstream._client.secrets import plaintext_problem
 from millstream._client.token_callback import TokenCallback
@@ -118,15 +118,15 @@ def _fail(call: ClientCall, reason: str, trailers: Fields) -> None:
     asyncio.get_running_loop().call_soon(call.fail, _UNAUTHENTICATED, reason, trailers)
 
 
-def _source_of(config: ClientConfig, clock: Clock, random: Random) -> Source:
+def _source_of(config: ClientConfig, clock: Clock, random: Random) -> CredentialSource:
     if config.token_callback is not None:
         return TokenCallback(config.token_callback, config.request_timeout_ms, clock, random)
     if config.token_file:
         return TokenFile(config.token_file)
     # Kafka clients send a token as the password of the user "token".
     if config.token or config.username == "token":
-        return Source(f"Bearer {config.token or config.password}")
+        return CredentialSource(f"Bearer {config.token or config.password}")
     if config.username:
         pair = f"{config.username}:{config.password}".encode()
-        return Source(f"Basic {base64.b64encode(pair).decode()}")
-    return Source()
+        return CredentialSource(f"Basic {base64.b64encode(pair).decode()}")
+    return CredentialSource()

@@ -29,7 +29,7 @@ class Credential:
     is_replacement: bool = False
 
 
-class Source:
+class CredentialSource:
     """Supplies a credential that never changes. Subclasses renew theirs."""
 
     def __init__(self, header: str = "") -> None:
@@ -55,7 +55,7 @@ class Source:
         """Obtain another credential, because the pause after a final rejection is over."""
 
 
-class TokenFile(Source):
+class TokenFile(CredentialSource):
     """Reads the token from a file for every call, because a file can be replaced without a change
     of its size or time. If the file becomes unusable, the last token stays in use."""
 
@@ -65,11 +65,11 @@ class TokenFile(Source):
         self._reported = ""
 
     def start(self, on_change: Callable[[], None]) -> None:
-        """See ``Source``."""
+        """Read the file for the first time. Raises InvalidConfigError."""
         self._credential = Credential(self._read())
 
     def current(self) -> Credential | None:
-        """See ``Source``."""
+        """Return the file's token, or the last one if the file is unusable."""
         try:
             header = self._read()
         except InvalidConfigError as error:
@@ -83,7 +83,7 @@ class TokenFile(Source):
         return self._credential
 
     def replace(self, rejected: Credential) -> bool:
-        """See ``Source``."""
+        """Return True if the file has changed since the rejected token was read."""
         return self.current() is not rejected
 
     def _read(self) -> str:

@@ -41,7 +41,7 @@ _LOOK_S = 0.1
 _SIGNALS_S = 0.25
 
 
-class _Result(NamedTuple):
+class _CoroutineResult(NamedTuple):
     """The return value or exception of a coroutine."""
 
     value: Any
@@ -52,7 +52,7 @@ class _CallbackRequest(NamedTuple):
     """A function to call in the waiting thread, and the callback for its result."""
 
     function: Callable[[], Any]
-    answer: Callable[[_Result], object]
+    answer: Callable[[_CoroutineResult], object]
     # True if the loop is blocked until the function returns.
     loop_waits: bool
 
@@ -61,7 +61,7 @@ class _Job:
     """A coroutine that a thread waits for."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, Any], undo: Callable[[], object]) -> None:
-        self.messages: SimpleQueue[_Result | _CallbackRequest] = SimpleQueue()
+        self.messages: SimpleQueue[_CoroutineResult | _CallbackRequest] = SimpleQueue()
         self._coroutine = coroutine
         self._undo = undo
         self._task: asyncio.Task[None] | None = None
@@ -76,13 +76,13 @@ class _Job:
         _job.set(self)
         # Do not keep the result in a variable: an error would form a cycle through its traceback.
         try:
-            self.messages.put(_Result(await self._coroutine, None))
+            self.messages.put(_CoroutineResult(await self._coroutine, None))
         except asyncio.CancelledError:
-            self.messages.put(_Result(None, _closed()))
+            self.messages.put(_CoroutineResult(None, _closed()))
         except BaseException as error:  # noqa: BLE001 - raised in the waiting thread
-            self.messages.put(_Result(None, error))
+            self.messages.put(_CoroutineResult(None, error))
 
-    def next_message(self) -> _Result | _CallbackRequest:
+    def next_message(self) -> _CoroutineResult | _CallbackRequest:
         """Wait for the loop. Called in the waiting thread."""
         while True:
             try:
@@ -105,7 +105,7 @@ class _Job:
         """Fail the job because the loop has stopped."""
         with contextlib.suppress(RuntimeError, ValueError):  # The coroutine cannot be closed.
             self._coroutine.close()
-        self.messages.put(_Result(None, error))
+        self.messages.put(_CoroutineResult(None, error))
 
 
 # The job that a coroutine belongs to.
@@ -118,9 +118,9 @@ async def call_in_waiting_thread(function: Callable[[], T]) -> T:
     The coroutine must have been started by ``LoopThread.run``.
     """
     loop = asyncio.get_running_loop()
-    answered: asyncio.Future[_Result] = loop.create_future()
+    answered: asyncio.Future[_CoroutineResult] = loop.create_future()
 
-    def answer(result: _Result) -> None:
+    def answer(result: _CoroutineResult) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(_finish, answered, result)
 
@@ -132,7 +132,7 @@ async def call_in_waiting_thread(function: Callable[[], T]) -> T:
 def call_while_loop_waits(function: Callable[[], T]) -> T:
     """Like ``call_in_waiting_thread``, but block the loop so the function can use its state."""
     job = _job.get()
-    answers: SimpleQueue[_Result] = SimpleQueue()
+    answers: SimpleQueue[_CoroutineResult] = SimpleQueue()
     job.messages.put(_CallbackRequest(function, answers.put, loop_waits=True))
     while True:
         try:
@@ -143,7 +143,7 @@ def call_while_loop_waits(function: Callable[[], T]) -> T:
                 raise asyncio.CancelledError from None
 
 
-def _value_of(result: _Result) -> Any:
+def _value_of(result: _CoroutineResult) -> Any:
     try:
         if result.error is not None:
             raise result.error
@@ -352,9 +352,9 @@ class LoopThread:
         if question.loop_waits:
             self._served = threading.current_thread()
         try:
-            result = _Result(question.function(), None)
+            result = _CoroutineResult(question.function(), None)
         except Exception as error:  # noqa: BLE001 - whatever the application raises
-            result = _Result(None, error)
+            result = _CoroutineResult(None, error)
         finally:
             self._served = None
         question.answer(result)
@@ -429,7 +429,7 @@ def _closed() -> ClientClosedError:
     return ClientClosedError("the client is closed")
 
 
-class Blocking(Protocol):
+class BlockingClient(Protocol):
     """The attributes of a blocking client that its generated methods use."""
 
     _thread: LoopThread
@@ -443,7 +443,7 @@ def blocking(
     """Wrap an asyncio client's method as a blocking method. See ``LoopThread.run`` for ``undo``."""
 
     @functools.wraps(method)
-    def call(self: Blocking, /, *args: P.args, **options: P.kwargs) -> T:
+    def call(self: BlockingClient, /, *args: P.args, **options: P.kwargs) -> T:
         client = self._client
         given = method(client, *map(_read, args), **options)  # type: ignore[arg-type]
         return self._thread.run(given, lambda: undo(client))
@@ -455,7 +455,7 @@ def on_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[An
     """Wrap a synchronous method of an asyncio client so that it runs on the loop."""
 
     @functools.wraps(method)
-    def call(self: Blocking, /, *args: P.args, **options: P.kwargs) -> T:
+    def call(self: BlockingClient, /, *args: P.args, **options: P.kwargs) -> T:
         given = [*map(_read, args)]
         return self._thread.call(
             lambda: method(self._client, *given, **options)  # type: ignore[arg-type]

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from millstream._client.clock import Clock
-from millstream._client.credential_sources import Credential, Source
+from millstream._client.credential_sources import Credential, CredentialSource
 from millstream._client.retry import Backoff, Random
 from millstream._client.secrets import TOKEN_RULE, is_token
 from millstream._loggers import get_logger
@@ -48,7 +48,7 @@ class SharedCallback:
         return self.function()
 
 
-class TokenCallback(Source):
+class TokenCallback(CredentialSource):
     """Calls the callback at the start, before the token expires, and after a rejection."""
 
     def __init__(
@@ -68,23 +68,23 @@ class TokenCallback(Source):
         self._threads: list[threading.Thread] = []
 
     def start(self, on_change: Callable[[], None]) -> None:
-        """See ``Source``."""
+        """Start the task that obtains and renews tokens."""
         self._task = asyncio.create_task(self._keep_fresh(on_change), name="millstream-token")
 
     def stop(self) -> None:
-        """See ``Source``."""
+        """Cancel the renewal of tokens."""
         if self._task is not None:
             self._task.cancel()
 
     def replace(self, rejected: Credential) -> bool:
-        """See ``Source``. If the replacement is rejected too, the rejection is final."""
+        """Obtain another token. If the replacement is rejected too, the rejection is final."""
         if rejected.is_replacement and rejected is self._credential:
             return False
         self.renew(rejected)
         return True
 
     def renew(self, rejected: Credential) -> None:
-        """See ``Source``."""
+        """Discard the rejected token, unless it was already replaced, and obtain another."""
         if rejected is self._credential:
             self._credential = self._shared.last = None
             self._rejected.set()

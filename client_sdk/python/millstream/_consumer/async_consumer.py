@@ -24,7 +24,7 @@ from millstream._consumer.arguments import milliseconds, topics_and_config
 from millstream._consumer.commits import warn_of_failures
 from millstream._consumer.core import ConsumerCore
 from millstream._consumer.delivery import Records
-from millstream._consumer.driver import Driver
+from millstream._consumer.driver import ConsumerDriver
 from millstream._consumer.offset_lookups import EARLIEST, LATEST
 from millstream._consumer.offset_queries import OffsetQueries, committed_request, read_committed
 from millstream._consumer.subscription import RebalanceEvent, parse_subscription
@@ -83,7 +83,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         self._client = client
         self._now_ms = client.now_ms
         self._waiters = Waiters()
-        self._driver = Driver(self._core, client, self._waiters.wake)
+        self._driver = ConsumerDriver(self._core, client, self._waiters.wake)
         self._pump = self._driver.pump
         self._started = False
         self._closed = False

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from millstream._client import methods
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
-from millstream._consumer.effects import Call
+from millstream._consumer.effects import UnaryCall
 from millstream._errors import InvalidConfigError, MillstreamError
 from millstream._errors.base import MakeError
 from millstream._fetch.fetcher import Fetcher
@@ -26,7 +26,7 @@ from millstream.v1 import group_coordinator_service_pb2
 _log = get_logger("millstream")
 
 
-class Commits:
+class CommitSender:
     """Sends commits in order, with or without group membership, depending on the subscription."""
 
     def __init__(
@@ -92,7 +92,7 @@ class Commits:
         times = (self._queue.next_expiry_ms(), self._queue.retry_at_ms)
         return min((time for time in times if time is not None), default=None)
 
-    def take(self, now_ms: int) -> Call | None:
+    def take(self, now_ms: int) -> UnaryCall | None:
         """Return the call that is due for a commit without membership."""
         self._queue.expire(now_ms)
         ticket = self._queue.next_to_send(now_ms)
@@ -119,13 +119,13 @@ class Commits:
                     correlation_id, response.results, 0, ticket.offsets.keys(), now_ms
                 )
 
-        return Call(methods.COMMIT_OFFSETS, request, True, timeout_ms, answered)
+        return UnaryCall(methods.COMMIT_OFFSETS, request, True, timeout_ms, answered)
 
 
 class AutoCommit:
     """Commits processed records at the configured interval, when the application polls."""
 
-    def __init__(self, commits: Commits, fetcher: Fetcher, config: ConsumerConfig) -> None:
+    def __init__(self, commits: CommitSender, fetcher: Fetcher, config: ConsumerConfig) -> None:
         self._commits = commits
         self._fetcher = fetcher
         self._enabled = config.enable_auto_commit and commits.possible

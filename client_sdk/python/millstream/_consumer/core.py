@@ -14,8 +14,8 @@ from millstream._client.cluster import ClusterCache, ClusterChange
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.transaction_input import GroupOffsets
-from millstream._consumer.commits import AutoCommit, Commits
-from millstream._consumer.delivery import Delivery
+from millstream._consumer.commits import AutoCommit, CommitSender
+from millstream._consumer.delivery import RecordDelivery
 from millstream._consumer.denials import Denials, MissingTopics
 from millstream._consumer.effects import (
     CloseFetch,
@@ -32,7 +32,7 @@ from millstream._consumer.offset_lookups import EARLIEST, OffsetLookups
 from millstream._consumer.poll_progress import Item
 from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.starting_offsets import StartingOffsets
-from millstream._consumer.subscription import Change, Mode, RebalanceEvent, Subscription
+from millstream._consumer.subscription import Mode, RebalanceEvent, RebalanceKind, Subscription
 from millstream._consumer.transactions import TransactionOffsets
 from millstream._errors import (
     InvalidCommitOffsetError,
@@ -46,8 +46,8 @@ from millstream._errors import (
 from millstream._errors.base import MakeError
 from millstream._fetch.decode import Deserializers
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.nearest import Source, choose_source
-from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
+from millstream._fetch.nearest import FetchSource, choose_source
+from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
 from millstream._fetch.session import FetchLimits, FetchSession
 from millstream._group.commits import CommitTicket, OffsetsToCommit, offset_messages
 from millstream._group.session import GroupSession
@@ -55,14 +55,14 @@ from millstream._group.types import (
     Assigned,
     CloseStream,
     Denied,
-    Failed,
     FindCoordinator,
     GroupConfig,
     GroupState,
     Lost,
+    MemberFailed,
     OpenStream,
     Owned,
-    Revoking,
+    RevocationBegun,
     SendToGroup,
 )
 from millstream._loggers import get_logger
@@ -96,7 +96,7 @@ class ConsumerCore:
             backoff_ms=config.retry_backoff_ms,
             deserializers=self.deserializers,
         )
-        self.delivery = Delivery(self.fetcher)
+        self.delivery = RecordDelivery(self.fetcher)
         self.lookups = OffsetLookups(
             make_error,
             config.retry_backoff_ms,
@@ -112,7 +112,7 @@ class ConsumerCore:
             call_timeout_ms=config.request_timeout_ms,
         )
         self.group = GroupSession(group_config(config), make_error)
-        self.commits = Commits(self.fetcher, self.group, config, make_error)
+        self.commits = CommitSender(self.fetcher, self.group, config, make_error)
         self.auto_commit = AutoCommit(self.commits, self.fetcher, config)
         self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)
         # Set when the consumer cannot continue in its group.
@@ -125,7 +125,7 @@ class ConsumerCore:
         self._missing_topics = MissingTopics(cluster, self.denials, config.request_timeout_ms)
         # Without a group: the partitions of topics that have disappeared. If a topic was only
         # forbidden for a while, reading continues at the same position.
-        self._vanished: dict[TopicPartition, Partition] = {}
+        self._vanished: dict[TopicPartition, FetchedPartition] = {}
         # Revoked partitions that the application no longer uses, and whose offsets are committed.
         self._releasable: list[list[TopicPartition]] = []
         self._effects: list[Effect] = []
@@ -292,7 +292,7 @@ class ConsumerCore:
             if before:
                 cause = OffsetOutOfRangeError(f"topic {name.topic} was deleted and recreated")
                 self.starting_offsets.reset(partition, now_ms, cause)
-            elif partition.phase is Phase.AWAITING and not partition.seeks:
+            elif partition.phase is FetchPhase.AWAITING and not partition.seeks:
                 self.starting_offsets.begin(partition, now_ms)
 
     def _read_all(self, now_ms: int) -> None:
@@ -320,7 +320,9 @@ class ConsumerCore:
         if added:
             self.rebalance_events.assigned(added)
 
-    def _find_source(self, topic_id: bytes, partition: int, avoided: int | None) -> Source | None:
+    def _find_source(
+        self, topic_id: bytes, partition: int, avoided: int | None
+    ) -> FetchSource | None:
         topic = self._cluster.topics_by_id.get(topic_id)
         if topic is None or partition >= len(topic.partitions):
             return None
@@ -331,7 +333,7 @@ class ConsumerCore:
 
     # --- positions ------------------------------------------------------------------------------
 
-    def partition(self, name: TopicPartition) -> Partition:
+    def partition(self, name: TopicPartition) -> FetchedPartition:
         """Return the state of an assigned partition. Raises InvalidRequestError."""
         found = self.fetcher.partitions.get(TopicPartition(*name))
         if found is None or found.revoked:
@@ -460,7 +462,7 @@ class ConsumerCore:
             self._rewind_partition(partition, now_ms)
         self.delivery.mark_processed()
 
-    def _rewind_partition(self, partition: Partition, now_ms: int) -> None:
+    def _rewind_partition(self, partition: FetchedPartition, now_ms: int) -> None:
         partition.sent = None
         if partition.position is not None:
             partition.seeks += 1
@@ -561,7 +563,7 @@ class ConsumerCore:
     def event_handled(self, event: RebalanceEvent, now_ms: int) -> None:
         """Commit and release revoked partitions, after the application has handled the event."""
         self.rebalance_events.handled()
-        if event.change is not Change.REVOKED:
+        if event.change is not RebalanceKind.REVOKED:
             return
         names = [name for name in event.partitions if name in self.fetcher.partitions]
         ticket = self.auto_commit.commit_now(names, self._is_member, now_ms)
@@ -688,7 +690,7 @@ class ConsumerCore:
                         self._effects.append(CloseGroup(stream_id))
                     case Assigned(partitions):
                         self._assigned(partitions, now_ms)
-                    case Revoking(partitions):
+                    case RevocationBegun(partitions):
                         self._revoking(list(partitions))
                     case Lost(partitions, error):
                         _offsets_log.warning(
@@ -700,7 +702,7 @@ class ConsumerCore:
                         self._lost(list(partitions))
                     case Denied(error):
                         self.denials.report(error, now_ms)
-                    case Failed(error):
+                    case MemberFailed(error):
                         self.fatal = error
             self._changed = True
 

@@ -11,25 +11,25 @@ from typing import Any
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.decode import decode_columns, decode_to_arrow
 from millstream._fetch.fetcher import DecodeColumns, Fetcher
-from millstream._fetch.partition import Chunk, OffsetAndEpoch, Partition
+from millstream._fetch.partition import FetchedPartition, OffsetAndEpoch, RecordChunk
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 
 Records = dict[TopicPartition, list[ConsumerRecord]]
 
 
-class Delivery:
+class RecordDelivery:
     """The chunk being delivered, and the partitions that delivered records since the last poll."""
 
     def __init__(self, fetcher: Fetcher) -> None:
         self._fetcher = fetcher
         # The records that the application is reading. The blocking consumer takes them in its own
         # thread.
-        self.chunk: Chunk | None = None
+        self.chunk: RecordChunk | None = None
         # The partition of the last record, if the application reads single records.
-        self.iterated: Partition | None = None
-        self._touched: dict[TopicPartition, Partition] = {}
+        self.iterated: FetchedPartition | None = None
+        self._touched: dict[TopicPartition, FetchedPartition] = {}
         # The chunks that this poll has taken, in order, each with the position after it.
-        self._taken: list[tuple[Partition, list[ConsumerRecord], OffsetAndEpoch]] = []
+        self._taken: list[tuple[FetchedPartition, list[ConsumerRecord], OffsetAndEpoch]] = []
 
     @property
     def has_ready(self) -> bool:
@@ -58,7 +58,7 @@ class Delivery:
         if delivered == len(chunk.records):
             self.chunk = None
 
-    def _delivered(self, chunk: Chunk, count: int) -> None:
+    def _delivered(self, chunk: RecordChunk, count: int) -> None:
         if not count:
             return
         partition = chunk.partition
@@ -84,13 +84,13 @@ class Delivery:
         self._delivered(chunk, len(chunk.records) - len(rest))
         if rest:
             partition = chunk.partition
-            self._fetcher.put_back(partition, Chunk(partition, rest, chunk.next_position))
+            self._fetcher.put_back(partition, RecordChunk(partition, rest, chunk.next_position))
 
     def undo(self) -> None:
         """Rewind to the last processed records, so that the later ones are delivered again."""
         self.withdraw()
         for partition, records, after in reversed(self._taken):
-            self._fetcher.put_back(partition, Chunk(partition, records, after))
+            self._fetcher.put_back(partition, RecordChunk(partition, records, after))
             partition.position = partition.processed
             self._touched.pop(partition.name, None)
         self._taken.clear()
@@ -171,7 +171,7 @@ class Delivery:
         self._touched[chunk.partition.name] = self.iterated = chunk.partition
         return chunk.iterator
 
-    def _next(self) -> Chunk | None:
+    def _next(self) -> RecordChunk | None:
         if self.chunk is not None:
             self.update_position()
         if self.chunk is None and self._fetcher.ready:

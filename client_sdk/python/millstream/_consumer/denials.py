@@ -13,7 +13,7 @@ from millstream._client import methods
 from millstream._client.cluster import ClusterCache
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._client.topic_lookup import TopicLookup
-from millstream._consumer.effects import Call
+from millstream._consumer.effects import UnaryCall
 from millstream._errors import MillstreamError, UnknownTopicError
 from millstream._loggers import get_logger
 
@@ -61,7 +61,7 @@ class MissingTopics:
         """Return the time at which ``take`` must next be called, or None if no timer is needed."""
         return min((ms for ms in self._due_ms.values() if ms is not None), default=None)
 
-    def take(self, missing: Set[str], now_ms: int, *, as_member: bool) -> list[Call]:
+    def take(self, missing: Set[str], now_ms: int, *, as_member: bool) -> list[UnaryCall]:
         """Return the calls that are due. A member learns of denials from its coordinator."""
         self._due_ms = {name: self._due_ms.get(name, now_ms) for name in sorted(missing)}
         calls = []
@@ -71,7 +71,9 @@ class MissingTopics:
                 request = TopicLookup(self._cluster, name).describe_request(create=False)
                 answered = partial(self._answered, name, as_member)
                 calls.append(
-                    Call(methods.DESCRIBE_TOPICS, request, False, self._call_timeout_ms, answered)
+                    UnaryCall(
+                        methods.DESCRIBE_TOPICS, request, False, self._call_timeout_ms, answered
+                    )
                 )
         return calls
 

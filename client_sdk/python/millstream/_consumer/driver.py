@@ -10,7 +10,6 @@ from millstream._client.cluster import ClusterChange, NodeInfo
 from millstream._client.retry import is_denial
 from millstream._consumer.core import ConsumerCore
 from millstream._consumer.effects import (
-    Call,
     CloseFetch,
     CloseGroup,
     Effect,
@@ -19,15 +18,16 @@ from millstream._consumer.effects import (
     OpenGroup,
     SendFetch,
     SendGroup,
+    UnaryCall,
     UseTopic,
 )
-from millstream._consumer.stream import Stream
+from millstream._consumer.stream import ConsumerStream
 from millstream._errors import MillstreamError, UnavailableError
 from millstream.record.wire import RawFetchResponse
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
 
-class Driver:
+class ConsumerDriver:
     """Does the network I/O of one consumer. It calls ``on_update`` to wake waiting calls."""
 
     def __init__(
@@ -36,9 +36,9 @@ class Driver:
         self._core = core
         self._client = client
         self._on_update = on_update
-        self._fetches: dict[int, Stream] = {}
-        self._groups: dict[int, Stream] = {}
-        self._ended: set[Stream] = set()
+        self._fetches: dict[int, ConsumerStream] = {}
+        self._groups: dict[int, ConsumerStream] = {}
+        self._ended: set[ConsumerStream] = set()
         self._coordinator: NodeInfo | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -121,7 +121,7 @@ class Driver:
                 self._end(self._groups.pop(stream_id, None), flush=True)
             case LookUpCoordinator(timeout_ms):
                 self._spawn(self._look_up_coordinator(timeout_ms))
-            case Call():
+            case UnaryCall():
                 self._spawn(self._call(effect))
             case UseTopic(topic):
                 self._client.use_topic(topic)
@@ -131,13 +131,13 @@ class Driver:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _end(self, stream: Stream | None, *, flush: bool) -> None:
+    def _end(self, stream: ConsumerStream | None, *, flush: bool) -> None:
         if stream is not None:
             stream.close(flush=flush)
             self._ended = {task for task in self._ended if not task.done}
             self._ended.add(stream)
 
-    async def _call(self, call: Call) -> None:
+    async def _call(self, call: UnaryCall) -> None:
         client, method, request = self._client, call.method, call.request
         answer, error = None, None
         try:
@@ -195,7 +195,7 @@ class Driver:
             core.fetch_broken(stream_id, client.now_ms())
             self.pump()
 
-        self._fetches[stream_id] = Stream(
+        self._fetches[stream_id] = ConsumerStream(
             client.reachability,
             address,
             lambda: client.open_stream(
@@ -223,7 +223,7 @@ class Driver:
             core.mark_changed()
             self.pump()
 
-        self._groups[stream_id] = Stream(
+        self._groups[stream_id] = ConsumerStream(
             client.reachability,
             coordinator.address,
             lambda: client.open_stream(

@@ -65,7 +65,7 @@ class LookUpCoordinator:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class UnaryCall:
     """Make a unary call within ``timeout_ms``, including the client's retries."""
 
     method: Method[Any, Any]
@@ -91,6 +91,6 @@ Effect = (
     | SendGroup
     | CloseGroup
     | LookUpCoordinator
-    | Call
+    | UnaryCall
     | UseTopic
 )

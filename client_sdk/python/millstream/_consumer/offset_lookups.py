@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
-from millstream._consumer.effects import Call
+from millstream._consumer.effects import UnaryCall
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._errors.base import MakeError
 from millstream._fetch.session import isolation_level
@@ -27,7 +27,7 @@ Found = Callable[[pb.OffsetAnswer | None, MillstreamError | None], None]
 
 
 @dataclass(eq=False, slots=True)
-class _Lookup:
+class _OffsetLookup:
     partition: TopicPartition
     topic_id: bytes
     position: pb.Position
@@ -57,7 +57,7 @@ class OffsetLookups:
         self._make_error = make_error
         self._backoff_ms = backoff_ms
         self._call_timeout_ms = call_timeout_ms
-        self._lookups: list[_Lookup] = []
+        self._lookups: list[_OffsetLookup] = []
         # Receives the error of a denied lookup that will be retried, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
 
@@ -76,7 +76,7 @@ class OffsetLookups:
         A denied lookup is retried for as long as ``is_wanted`` returns True.
         """
         self._lookups.append(
-            _Lookup(partition, topic_id, position, deadline_ms, found, now_ms, is_wanted)
+            _OffsetLookup(partition, topic_id, position, deadline_ms, found, now_ms, is_wanted)
         )
 
     def fail_all(self, error: MillstreamError) -> None:
@@ -90,7 +90,7 @@ class OffsetLookups:
         times += [lookup.deadline_ms for lookup in self._lookups if lookup.deadline_ms is not None]
         return min(times, default=None)
 
-    def take(self, now_ms: int) -> Call | None:
+    def take(self, now_ms: int) -> UnaryCall | None:
         """Return the request for all lookups that are due."""
         for lookup in [lookup for lookup in self._lookups if _expired(lookup, now_ms)]:
             self._end(lookup, None, TimedOutError("the offset lookup timed out"))
@@ -130,11 +130,11 @@ class OffsetLookups:
                 answer = answers[index] if index < len(answers) else None
                 self._settle(lookup, answer, error if answer is None else None, now_ms)
 
-        return Call(methods.LIST_OFFSETS, request, False, self._call_timeout_ms, answered)
+        return UnaryCall(methods.LIST_OFFSETS, request, False, self._call_timeout_ms, answered)
 
     def _settle(
         self,
-        lookup: _Lookup,
+        lookup: _OffsetLookup,
         answer: pb.OffsetAnswer | None,
         error: MillstreamError | None,
         now_ms: int,
@@ -157,12 +157,12 @@ class OffsetLookups:
             self._end(lookup, None, error)
 
     def _end(
-        self, lookup: _Lookup, answer: pb.OffsetAnswer | None, error: MillstreamError | None
+        self, lookup: _OffsetLookup, answer: pb.OffsetAnswer | None, error: MillstreamError | None
     ) -> None:
         if lookup in self._lookups:
             self._lookups.remove(lookup)
             lookup.found(answer, error)
 
 
-def _expired(lookup: _Lookup, now_ms: int) -> bool:
+def _expired(lookup: _OffsetLookup, now_ms: int) -> bool:
     return lookup.deadline_ms is not None and now_ms >= lookup.deadline_ms

@@ -27,7 +27,7 @@ class UnclearProgressError(Exception):
 
 
 @dataclass(slots=True)
-class _Loop:
+class _RecordIteration:
     """One iteration over a list or a slice. Its times are values of ``Activity.steps``."""
 
     items: Sequence[Item]
@@ -52,7 +52,7 @@ class _Usage:
 
     def __init__(self, items: Iterable[Item]) -> None:
         self.items = tuple(items)
-        self.loops: list[_Loop] = []
+        self.loops: list[_RecordIteration] = []
         # Whether single items were taken by index, and whether the last item was among them.
         self.is_indexed = self.is_indexed_to_end = False
 
@@ -94,7 +94,7 @@ class _Usage:
             raise UnclearProgressError("a loop over the records was left before output was sent")
         return self._rest(verdicts)
 
-    def _is_main_loop(self, loop: _Loop, activity: Activity) -> bool:
+    def _is_main_loop(self, loop: _RecordIteration, activity: Activity) -> bool:
         """True if an incomplete loop does the work, although an earlier loop saw all records."""
         now = activity.steps
         if any(other.is_complete and other.has_worked(now) for other in self.loops):
@@ -205,10 +205,10 @@ class PollProgress:
         name, offset = partition_of(item), offset_of(item)
         return any(partition_of(other) == name and offset_of(other) < offset for other in read)
 
-    def _running(self) -> Iterator[_Loop]:
+    def _running(self) -> Iterator[_RecordIteration]:
         return (loop for loop in self._loops() if loop.ended_at is None)
 
-    def _loops(self) -> Iterator[_Loop]:
+    def _loops(self) -> Iterator[_RecordIteration]:
         return (loop for usage in self._usages for loop in usage.loops)
 
 
@@ -234,7 +234,7 @@ class PolledList(list[Any]):
     def __iter__(self) -> Iterator[Any]:
         progress = self._progress
         activity, withdrawn = progress.activity, progress.withdrawn
-        loop = _Loop(list.copy(self), activity.steps)
+        loop = _RecordIteration(list.copy(self), activity.steps)
         loop.is_expression = _is_read_by_expression()
         self._usage.loops.append(loop)
         activity.loop_count += 1
@@ -249,7 +249,7 @@ class PolledList(list[Any]):
         finally:
             self._end(loop)
 
-    def _end(self, loop: _Loop) -> None:
+    def _end(self, loop: _RecordIteration) -> None:
         loop.ended_at = now = self._progress.activity.steps
         items = self._usage.items
         if not loop.is_complete and (loop.has_worked(now) or not loop.is_expression):

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Container, Iterable
 
 from millstream._client.offsets import TopicPartition
-from millstream._consumer.subscription import Change, RebalanceEvent
+from millstream._consumer.subscription import RebalanceEvent, RebalanceKind
 
 
 class RebalanceEvents:
@@ -23,7 +23,7 @@ class RebalanceEvents:
 
     def assigned(self, names: Iterable[TopicPartition]) -> None:
         """Record that these partitions were assigned to the consumer."""
-        self._events.append(RebalanceEvent(Change.ASSIGNED, list(names)))
+        self._events.append(RebalanceEvent(RebalanceKind.ASSIGNED, list(names)))
 
     def revoked(self, names: list[TopicPartition]) -> list[TopicPartition]:
         """Record that these partitions are being revoked.
@@ -34,24 +34,24 @@ class RebalanceEvents:
         unreported = self._drop_assigned(names)
         reported = [name for name in names if name not in unreported]
         if reported:
-            self._events.append(RebalanceEvent(Change.REVOKED, reported))
+            self._events.append(RebalanceEvent(RebalanceKind.REVOKED, reported))
         return unreported
 
     def lost(self, names: list[TopicPartition]) -> None:
         """Record that the consumer has lost these partitions."""
         self._drop_assigned(names)
         for event in (*self._events, *([self._current] if self._current else ())):
-            if event.change is Change.REVOKED:
+            if event.change is RebalanceKind.REVOKED:
                 event.partitions = [name for name in event.partitions if name not in names]
         self._events = deque(event for event in self._events if event.partitions)
         reported = [name for name in names if name in self._reported]
         self._reported.difference_update(reported)
         if reported:
-            self._events.append(RebalanceEvent(Change.LOST, reported))
+            self._events.append(RebalanceEvent(RebalanceKind.LOST, reported))
 
     def unreported_losses(self) -> list[TopicPartition]:
         """Lost partitions that the application believes it still has."""
-        lost = [event.partitions for event in self._events if event.change is Change.LOST]
+        lost = [event.partitions for event in self._events if event.change is RebalanceKind.LOST]
         return [name for names in lost for name in names]
 
     def forget(self, name: TopicPartition) -> None:
@@ -64,7 +64,7 @@ class RebalanceEvents:
             self._current = None
         if self._current is None and self._events:
             self._current = event = self._events.popleft()
-            if event.change is Change.ASSIGNED:
+            if event.change is RebalanceKind.ASSIGNED:
                 self._reported.update(event.partitions)
         return self._current
 
@@ -76,7 +76,7 @@ class RebalanceEvents:
         """Replace all events with one that revokes every partition, when the subscription ends."""
         reported = sorted(self._reported)
         self.clear()
-        return RebalanceEvent(Change.REVOKED, reported) if reported else None
+        return RebalanceEvent(RebalanceKind.REVOKED, reported) if reported else None
 
     def clear(self) -> None:
         """Forget all events and partitions."""
@@ -88,7 +88,7 @@ class RebalanceEvents:
         """Remove partitions from the pending ASSIGNED events, and return the removed ones."""
         taken = []
         for event in self._events:
-            if event.change is Change.ASSIGNED:
+            if event.change is RebalanceKind.ASSIGNED:
                 taken += [name for name in event.partitions if name in names]
                 event.partitions = [name for name in event.partitions if name not in names]
         self._events = deque(event for event in self._events if event.partitions)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
-from millstream._consumer.effects import Call
+from millstream._consumer.effects import UnaryCall
 from millstream._consumer.offset_lookups import EARLIEST, LATEST, OffsetLookups
 from millstream._errors import (
     MillstreamError,
@@ -19,7 +19,7 @@ from millstream._errors import (
     UnstableOffsetCommitError,
 )
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
+from millstream._fetch.partition import FetchedPartition, FetchPhase, OffsetAndEpoch
 from millstream._group.ownership import by_topic
 from millstream._loggers import get_logger
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
@@ -52,7 +52,7 @@ class StartingOffsets:
         # Receives the error of a denied request, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
         # Partitions that wait for their committed offset.
-        self._wanted: dict[TopicPartition, Partition] = {}
+        self._wanted: dict[TopicPartition, FetchedPartition] = {}
         self._under_way = False
         self._retry_at_ms = 0
         # When to warn about the pending offsets that delay the start, or None if there are none.
@@ -70,7 +70,7 @@ class StartingOffsets:
         self._ids_before_restore = dict(self._topic_ids)
         self._ids_before_restore.update((name.topic, id_) for name, id_ in topic_ids.items())
 
-    def begin(self, partition: Partition, now_ms: int) -> None:
+    def begin(self, partition: FetchedPartition, now_ms: int) -> None:
         """Start a partition at its committed offset, or according to the reset policy."""
         self._topic_ids[partition.name.topic] = partition.topic_id
         if self._group_id:
@@ -78,7 +78,7 @@ class StartingOffsets:
         else:
             self._begin_uncommitted(partition, now_ms)
 
-    def _begin_uncommitted(self, partition: Partition, now_ms: int) -> None:
+    def _begin_uncommitted(self, partition: FetchedPartition, now_ms: int) -> None:
         """Start a partition that has no committed offset.
 
         After a restore, ``latest`` would skip the records that were written before the consumer
@@ -101,7 +101,7 @@ class StartingOffsets:
             self.reset(partition, now_ms)
 
     def reset(
-        self, partition: Partition, now_ms: int, cause: OffsetOutOfRangeError | None = None
+        self, partition: FetchedPartition, now_ms: int, cause: OffsetOutOfRangeError | None = None
     ) -> None:
         """Apply auto.offset.reset; ``none`` makes the partition fail."""
         position = _POLICIES.get(self._reset_policy)
@@ -125,7 +125,7 @@ class StartingOffsets:
             )
 
     def look_up(
-        self, partition: Partition, position: broker_service_pb2.Position, now_ms: int
+        self, partition: FetchedPartition, position: broker_service_pb2.Position, now_ms: int
     ) -> None:
         """Seek to the earliest offset, the latest offset, or a timestamp.
 
@@ -137,13 +137,13 @@ class StartingOffsets:
         seek = partition.seeks
 
         def is_wanted() -> bool:
-            is_current = partition.seeks == seek and partition.phase is Phase.AWAITING
+            is_current = partition.seeks == seek and partition.phase is FetchPhase.AWAITING
             return is_current and not partition.revoked
 
         def found(
             answer: broker_service_pb2.OffsetAnswer | None, error: MillstreamError | None
         ) -> None:
-            if partition.seeks != seek or partition.phase is not Phase.AWAITING:
+            if partition.seeks != seek or partition.phase is not FetchPhase.AWAITING:
                 return  # the application has done another seek since
             if answer is None:
                 partition.fail(error or NoCommittedOffsetError("no offset was found"))
@@ -165,7 +165,7 @@ class StartingOffsets:
         """Return the time at which ``take`` must next be called, or None if no timer is needed."""
         return self._retry_at_ms if self._wanted and not self._under_way else None
 
-    def take(self, now_ms: int) -> Call | None:
+    def take(self, now_ms: int) -> UnaryCall | None:
         """Return the request for committed offsets that is due."""
         if not self._wanted or self._under_way or now_ms < self._retry_at_ms:
             return None
@@ -203,7 +203,7 @@ class StartingOffsets:
                     self._wanted.pop(partition.name, None)
                     partition.fail(error)
 
-        return Call(methods.FETCH_OFFSETS, request, True, self._call_timeout_ms, answered)
+        return UnaryCall(methods.FETCH_OFFSETS, request, True, self._call_timeout_ms, answered)
 
     def _note_pending(self, now_ms: int) -> None:
         """Warn once if an open transaction keeps the consumer from starting."""
@@ -220,7 +220,7 @@ class StartingOffsets:
 
     def _start(
         self,
-        waiting: Iterable[Partition],
+        waiting: Iterable[FetchedPartition],
         offsets: Iterable[group_coordinator_service_pb2.CommittedOffset],
         now_ms: int,
     ) -> None:
@@ -229,7 +229,7 @@ class StartingOffsets:
         }
         for partition in waiting:
             self._wanted.pop(partition.name, None)
-            if partition.phase is not Phase.AWAITING:
+            if partition.phase is not FetchPhase.AWAITING:
                 continue
             committed = known.get(partition.key) or known.get(partition.name)
             partition.generation = 0 if committed is None else committed.generation

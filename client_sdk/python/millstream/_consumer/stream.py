@@ -14,7 +14,7 @@ from millstream._errors import MillstreamError, UnavailableError
 _CLOSE_TIMEOUT_S = 1.0
 
 
-class Stream:
+class ConsumerStream:
     """One stream and its tasks. ``broken`` is called once, unless ``close`` was called before."""
 
     def __init__(

@@ -53,7 +53,7 @@ class Mode(Enum):
     ASSIGNED = "assigned"
 
 
-class Change(Enum):
+class RebalanceKind(Enum):
     """The kind of a rebalance event."""
 
     ASSIGNED = "assigned"
@@ -65,7 +65,7 @@ class Change(Enum):
 class RebalanceEvent:
     """A change of the assignment, for the application."""
 
-    change: Change
+    change: RebalanceKind
     partitions: list[TopicPartition]
 
 

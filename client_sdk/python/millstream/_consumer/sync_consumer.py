@@ -23,21 +23,21 @@ from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._consumer.arguments import milliseconds
 from millstream._consumer.async_consumer import YIELD_INTERVAL_S, AsyncConsumer
 from millstream._consumer.delivery import Records
-from millstream._fetch.partition import Chunk
+from millstream._fetch.partition import RecordChunk
 from millstream._fetch.records import ConsumerRecord
 
 T = TypeVar("T")
 
 
-class _Reader(AsyncConsumer):
+class _LoopThreadConsumer(AsyncConsumer):
     """The consumer on the loop thread. Listeners and deserializers run in the polling thread."""
 
     @property
-    def chunk(self) -> Chunk | None:
+    def chunk(self) -> RecordChunk | None:
         """The records that the application is reading. Its thread takes them directly."""
         return self._core.delivery.chunk
 
-    async def next_chunk(self, timeout_ms: int | None) -> Chunk | None:
+    async def next_chunk(self, timeout_ms: int | None) -> RecordChunk | None:
         """Wait for the next records. Returns None on a timeout."""
         await self._poll(self._core.delivery.iterate, timeout_ms)
         return self.chunk
@@ -106,7 +106,9 @@ class Consumer(UnsupportedConsumerNames):
         chance: Random | None = None,
         **options: Unpack[ConsumerOptions],
     ) -> None:
-        self._client = _Reader(*topics, config=config, clock=clock, chance=chance, **options)
+        self._client = _LoopThreadConsumer(
+            *topics, config=config, clock=clock, chance=chance, **options
+        )
         self._transaction_offsets = self._client._core.transaction_offsets
         self._thread = LoopThread()
         self._thread.end_with(self)
@@ -192,7 +194,7 @@ class Consumer(UnsupportedConsumerNames):
     _attach_to_producer = on_loop(AsyncConsumer._attach_to_producer)
     _take_offsets = on_loop(AsyncConsumer._take_offsets)
     _group_offsets = on_loop(AsyncConsumer._group_offsets)
-    _poll_records = blocking(AsyncConsumer._poll_records, undo=_Reader.undo)
+    _poll_records = blocking(AsyncConsumer._poll_records, undo=_LoopThreadConsumer.undo)
     _give_back = on_loop(AsyncConsumer._give_back)
     _use_deserializers = on_loop(AsyncConsumer._use_deserializers)
     _deserializer = on_loop(AsyncConsumer._deserializer)
@@ -271,11 +273,11 @@ class Consumer(UnsupportedConsumerNames):
                 return records
         return self._run(self._client.consume(num_messages, timeout), self._client.undo)
 
-    consume_batch = blocking(AsyncConsumer.consume_batch, undo=_Reader.undo)
-    consume_batches = blocking(AsyncConsumer.consume_batches, undo=_Reader.undo)
-    consume_arrow = blocking(AsyncConsumer.consume_arrow, undo=_Reader.undo)
+    consume_batch = blocking(AsyncConsumer.consume_batch, undo=_LoopThreadConsumer.undo)
+    consume_batches = blocking(AsyncConsumer.consume_batches, undo=_LoopThreadConsumer.undo)
+    consume_arrow = blocking(AsyncConsumer.consume_arrow, undo=_LoopThreadConsumer.undo)
 
-    def _buffered(self) -> Chunk | None:
+    def _buffered(self) -> RecordChunk | None:
         """Return the buffered records, or None if a call to the loop thread is due."""
         self._transaction_offsets.loop.current = None
         if (progress := self._transaction_offsets.progress) is not None:
@@ -284,7 +286,7 @@ class Consumer(UnsupportedConsumerNames):
             self._transaction_offsets.progress = None
         return self._client.chunk if Real.monotonic() < self._check_at else None
 
-    def _take(self, chunk: Chunk, count: int) -> list[ConsumerRecord]:
+    def _take(self, chunk: RecordChunk, count: int) -> list[ConsumerRecord]:
         """Take buffered records. If this is interrupted, they remain buffered."""
         left = length_hint(chunk.iterator)
         try:
@@ -293,7 +295,7 @@ class Consumer(UnsupportedConsumerNames):
             chunk.go_back(left)
             raise
 
-    def _next_chunk(self, timeout: float | None) -> Chunk | None:
+    def _next_chunk(self, timeout: float | None) -> RecordChunk | None:
         """Wait for records. Returns None on a timeout."""
         return self._run(self._client.next_chunk(milliseconds(timeout)))
 

@@ -25,7 +25,7 @@ from millstream._errors import (
     InvalidTransactionStateError,
     TransactionAbortedError,
 )
-from millstream._fetch.partition import OffsetAndEpoch, Partition
+from millstream._fetch.partition import FetchedPartition, OffsetAndEpoch
 from millstream._fetch.records import ConsumerRecord
 from millstream._loggers import get_logger
 
@@ -39,7 +39,7 @@ _ADVICE = "use producer.process(), or pass the offsets to send_offsets()"
 class FailedRecord(NamedTuple):
     """The record that the application was processing when its transaction was aborted."""
 
-    partition: Partition
+    partition: FetchedPartition
     offset: int
     # The partition's origin at that time.
     origin: OffsetAndEpoch | None
@@ -64,7 +64,7 @@ class TransactionOffsets:
     """Tracks the records that the application has received and no transaction has accounted for."""
 
     def __init__(
-        self, partitions: Mapping[TopicPartition, Partition], config: ConsumerConfig
+        self, partitions: Mapping[TopicPartition, FetchedPartition], config: ConsumerConfig
     ) -> None:
         self._partitions = partitions
         self.activity = Activity()
@@ -114,13 +114,13 @@ class TransactionOffsets:
         if has_records and last_abort > self.first_poll:
             self._conflict = "an earlier transaction was aborted without rewinding the consumer"
 
-    def partition_ended(self, partition: Partition) -> None:
+    def partition_ended(self, partition: FetchedPartition) -> None:
         """Note that the partition's next owner will read its unsent records again."""
         if _has_unsent_records(partition):
             topic, number = partition.name
             self._conflict = f"the consumer has lost {topic}-{number} after reading records from it"
 
-    def sought(self, partition: Partition) -> None:
+    def sought(self, partition: FetchedPartition) -> None:
         """Note that the application has chosen a partition's position."""
         self.rewound, self._unclear = False, ""
         self._settled[partition.name] = self.loop.current = None
@@ -186,7 +186,9 @@ class TransactionOffsets:
         is_sought = failed.partition.name in self._settled and not failed.partition.revoked
         return failed if is_sought and position and position.offset == failed.offset + 1 else None
 
-    def positions_before(self, items: Sequence[Item]) -> list[tuple[Partition, OffsetAndEpoch]]:
+    def positions_before(
+        self, items: Sequence[Item]
+    ) -> list[tuple[FetchedPartition, OffsetAndEpoch]]:
         """Return the positions from which these items of the last poll are delivered again."""
         if self._conflict:
             return []  # The partitions may have changed, and the next transaction rewinds them.
@@ -336,7 +338,7 @@ class TransactionOffsets:
                 _ADVICE,
             )
 
-    def rewinding(self, iterated: Partition | None, *, in_poll: bool) -> None:
+    def rewinding(self, iterated: FetchedPartition | None, *, in_poll: bool) -> None:
         """Note that all partitions are about to return to their committed offsets.
 
         ``iterated`` is the partition of the last record, if the application reads single records.
@@ -353,7 +355,7 @@ class TransactionOffsets:
         self._conflict = "the consumer was rewound while it returned records" if stale else ""
         self.rewound = self.rewound or (not in_poll and (has_records or self._has_unsent()))
 
-    def _current_record(self, iterated: Partition | None) -> FailedRecord | None:
+    def _current_record(self, iterated: FetchedPartition | None) -> FailedRecord | None:
         loops = self.activity.loop_count
         if self.progress is not None:
             record = self.progress.current()
@@ -377,7 +379,7 @@ def _misuse(message: str) -> InvalidTransactionStateError:
     return error
 
 
-def _has_unsent_records(partition: Partition) -> bool:
+def _has_unsent_records(partition: FetchedPartition) -> bool:
     """True if the application has received records whose offsets it has not committed or sent."""
     position = partition.position
     is_committed = position is not None and position.offset == partition.committed

@@ -34,8 +34,15 @@ from millstream._fetch.decode import (
     decode_columns,
     decode_to_arrow,
 )
-from millstream._fetch.nearest import AVOID_MS, Source
-from millstream._fetch.partition import Chunk, Failure, OffsetAndEpoch, Partition, Phase, Push
+from millstream._fetch.nearest import AVOID_MS, FetchSource
+from millstream._fetch.partition import (
+    BufferedFailure,
+    FetchedPartition,
+    FetchPhase,
+    OffsetAndEpoch,
+    PushedBatches,
+    RecordChunk,
+)
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey, pushed_bytes
 from millstream._loggers import get_logger
@@ -57,7 +64,7 @@ _PLACE_IN_LOG = Struct("<15xQxI20xI")
 DecodeColumns = Callable[..., tuple[Any, int, int, int]]
 # Takes a topic id, a partition and a node to avoid. Returns the replica to read from, or None if
 # the partition has no leader.
-FindSource = Callable[[bytes, int, int | None], Source | None]
+FindSource = Callable[[bytes, int, int | None], FetchSource | None]
 
 
 class Fetcher:
@@ -72,7 +79,7 @@ class Fetcher:
         backoff_ms: int = 100,
         deserializers: Deserializers | None = None,
     ) -> None:
-        self.partitions: dict[TopicPartition, Partition] = {}
+        self.partitions: dict[TopicPartition, FetchedPartition] = {}
         self.sessions: dict[int, FetchSession] = {}
         # True if `assign_streams` or `take_out_of_range` may have something to do.
         self.changed = False
@@ -82,14 +89,14 @@ class Fetcher:
         self.retries_storage_errors = True
         # Receives the error of a denied partition, and the time.
         self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
-        self._by_key: dict[PartitionKey, Partition] = {}
+        self._by_key: dict[PartitionKey, FetchedPartition] = {}
         self._limits = limits
         # No further batch is added to a delivery once its uncompressed payloads have this size.
         self.delivery_bytes = int(limits.window_bytes * _CHUNK_WINDOW_PART)
         self._backoff_ms = backoff_ms
         self._token = 0
         # The partitions that may have records to deliver.
-        self.ready: deque[Partition] = deque()
+        self.ready: deque[FetchedPartition] = deque()
         # For each node, when to reopen its stream, and the number of attempts since its last
         # response.
         self._node_retry: dict[int, tuple[int, int]] = {}
@@ -97,18 +104,18 @@ class Fetcher:
         self._deserializers = deserializers or Deserializers()
         self._make_error = make_error
         self._check_crcs = check_crcs
-        self._out_of_range: list[tuple[Partition, OffsetOutOfRangeError]] = []
+        self._out_of_range: list[tuple[FetchedPartition, OffsetOutOfRangeError]] = []
 
     # --- assigned partitions ------------------------------------------------------------------
 
-    def assign(self, name: TopicPartition, topic_id: bytes) -> Partition:
+    def assign(self, name: TopicPartition, topic_id: bytes) -> FetchedPartition:
         """Add a partition. It is fetched once both its position and its topic id are known."""
-        partition = Partition(name, topic_id)
+        partition = FetchedPartition(name, topic_id)
         self.partitions[name] = partition
         self._by_key[partition.key] = partition
         return partition
 
-    def set_topic_id(self, partition: Partition, topic_id: bytes) -> None:
+    def set_topic_id(self, partition: FetchedPartition, topic_id: bytes) -> None:
         """Set the topic id when it becomes known, or when the topic was recreated."""
         self._take_off_stream(partition)
         self._by_key.pop(partition.key, None)
@@ -127,13 +134,13 @@ class Fetcher:
         self._take_off_stream(partition)
         partition.drop_buffer()
 
-    def seek(self, partition: Partition, position: OffsetAndEpoch | None) -> None:
+    def seek(self, partition: FetchedPartition, position: OffsetAndEpoch | None) -> None:
         """Set a partition's position. With None, the position will be looked up."""
         self._take_off_stream(partition)
         partition.drop_buffer()
         partition.set_position(position)
 
-    def pause(self, partition: Partition) -> None:
+    def pause(self, partition: FetchedPartition) -> None:
         """Deliver no records of a partition until ``resume``. Its buffered records are kept, unless
         paused partitions would use more than half of the window."""
         partition.paused = True
@@ -145,7 +152,7 @@ class Fetcher:
         if 2 * kept > self._limits.window_bytes:
             self._refetch(partition)
 
-    def resume(self, partition: Partition) -> None:
+    def resume(self, partition: FetchedPartition) -> None:
         """Deliver records of a paused partition again."""
         partition.paused = False
         self._queue(partition)
@@ -157,13 +164,13 @@ class Fetcher:
             for partition in self.partitions.values():
                 self._refetch(partition)
 
-    def _refetch(self, partition: Partition) -> None:
+    def _refetch(self, partition: FetchedPartition) -> None:
         """Drop the buffered records and fetch them again later."""
         self._take_off_stream(partition)
         partition.drop_buffer()
         partition.fetched = partition.position
 
-    def _take_off_stream(self, partition: Partition) -> None:
+    def _take_off_stream(self, partition: FetchedPartition) -> None:
         session = partition.session
         if session is not None:
             if session.tokens.get(partition.key) == partition.token:
@@ -185,7 +192,9 @@ class Fetcher:
             else:
                 self._idle_since.setdefault(session.node_id, now_ms)
 
-    def _assign_stream(self, partition: Partition, now_ms: int, find_source: FindSource) -> None:
+    def _assign_stream(
+        self, partition: FetchedPartition, now_ms: int, find_source: FindSource
+    ) -> None:
         source = find_source(*partition.key, partition.avoided(now_ms))
         if source is None:
             self._retry_later(partition, now_ms)
@@ -258,7 +267,7 @@ class Fetcher:
     def _delay_ms(self, attempts: int) -> int:
         return pause_ms(self._backoff_ms, attempts)
 
-    def _retry_later(self, partition: Partition, now_ms: int, delay_ms: int = 0) -> None:
+    def _retry_later(self, partition: FetchedPartition, now_ms: int, delay_ms: int = 0) -> None:
         partition.retry_at_ms = now_ms + max(delay_ms, self._delay_ms(partition.attempts))
         partition.attempts += 1
 
@@ -271,7 +280,7 @@ class Fetcher:
         ]
         return min(times, default=None)
 
-    def _queue(self, partition: Partition) -> None:
+    def _queue(self, partition: FetchedPartition) -> None:
         if partition.buffer and not partition.queued and partition.deliverable:
             partition.queued = True
             self.ready.append(partition)
@@ -301,14 +310,16 @@ class Fetcher:
             if entry.leader_epoch > (partition.leader_epoch or 0):
                 partition.leader_epoch = entry.leader_epoch
             if batches:
-                self._buffer(partition, Push(session, deque(batches), entry.log_append_time, size))
+                self._buffer(
+                    partition, PushedBatches(session, deque(batches), entry.log_append_time, size)
+                )
             if entry.error:
                 self._failed(partition, session, entry, now_ms)
             else:
                 partition.attempts, partition.denied = 0, False
                 self._node_retry.pop(session.node_id, None)
 
-    def _buffer(self, partition: Partition, push: Push) -> None:
+    def _buffer(self, partition: FetchedPartition, push: PushedBatches) -> None:
         # The header is verified when the batch is decoded, so wrong values here only cause another
         # fetch.
         last = push.batches[-1].ljust(_PLACE_IN_LOG.size, b"\0")
@@ -317,7 +328,9 @@ class Fetcher:
         partition.buffer.append(push)
         self._queue(partition)
 
-    def _failed(self, partition: Partition, session: FetchSession, entry: Any, now_ms: int) -> None:
+    def _failed(
+        self, partition: FetchedPartition, session: FetchSession, entry: Any, now_ms: int
+    ) -> None:
         session.forget(partition.key)
         partition.session = None
         partition.token = 0
@@ -342,14 +355,14 @@ class Fetcher:
             self._retry_later(partition, now_ms, DENIAL_PAUSE_MS)
             self.on_denied(error, now_ms)
             return
-        partition.buffer.append(Failure(error))
+        partition.buffer.append(BufferedFailure(error))
         # Fetch nothing until the application gets the error.
         partition.retry_at_ms = NEVER_MS
         self._queue(partition)
 
     # --- delivery --------------------------------------------------------------------------------
 
-    def put_back(self, partition: Partition, chunk: Chunk) -> None:
+    def put_back(self, partition: FetchedPartition, chunk: RecordChunk) -> None:
         """Put the rest of a chunk back into the buffer, so that it is delivered first."""
         if self.partitions.get(partition.name) is partition and not partition.revoked:
             partition.buffer.appendleft(chunk)
@@ -357,7 +370,7 @@ class Fetcher:
                 partition.queued = True
                 self.ready.appendleft(partition)
 
-    def next_chunk(self) -> Chunk | None:
+    def next_chunk(self) -> RecordChunk | None:
         """Return the next ready records, visiting partitions round-robin, or None."""
         while self.ready:
             partition = self.ready.popleft()
@@ -370,12 +383,12 @@ class Fetcher:
                     return chunk
         return None
 
-    def _take(self, partition: Partition) -> Chunk | None:
+    def _take(self, partition: FetchedPartition) -> RecordChunk | None:
         item = partition.buffer[0]
-        if isinstance(item, Chunk):
+        if isinstance(item, RecordChunk):
             partition.buffer.popleft()
             return item
-        if isinstance(item, Failure):
+        if isinstance(item, BufferedFailure):
             partition.buffer.popleft()
             self._fail(partition, item.error)
             return None
@@ -395,18 +408,18 @@ class Fetcher:
             return None
         position = self._advance(partition, decoded)
         if decoded.failure is not None:
-            partition.buffer.appendleft(Failure(decoded.failure))
+            partition.buffer.appendleft(BufferedFailure(decoded.failure))
         if skipped := partition.skipped:
             decoded.records[:] = [item for item in decoded.records if item.offset not in skipped]
         if decoded.records:
             if partition.buffer and not skipped:
                 position = self._add_following(partition, decoded, position)
-            return Chunk(partition, decoded.records, position)
+            return RecordChunk(partition, decoded.records, position)
         partition.skip_to(position)
         return None
 
     def _add_following(
-        self, partition: Partition, decoded: DecodedBatch, position: OffsetAndEpoch
+        self, partition: FetchedPartition, decoded: DecodedBatch, position: OffsetAndEpoch
     ) -> OffsetAndEpoch:
         """Append the records of following batches to a small chunk, and return the next position.
 
@@ -426,7 +439,7 @@ class Fetcher:
 
     def _take_following(
         self,
-        partition: Partition,
+        partition: FetchedPartition,
         decode: Callable[..., tuple[Any, ...]],
         parts: list[Any],
         size: int,
@@ -444,7 +457,10 @@ class Fetcher:
             return position, size
         while count < records_max and buffer:
             push = buffer[0]
-            if not isinstance(push, Push) or size + len(push.batches[0]) > self.delivery_bytes:
+            if (
+                not isinstance(push, PushedBatches)
+                or size + len(push.batches[0]) > self.delivery_bytes
+            ):
                 break
             try:
                 part, next_offset, epoch, payload_bytes = decode(
@@ -466,7 +482,7 @@ class Fetcher:
                 size += payload_bytes  # This is the size after decompression.
         return OffsetAndEpoch(offset, position.epoch), size
 
-    def _next_batch(self, partition: Partition, push: Push) -> bytes:
+    def _next_batch(self, partition: FetchedPartition, push: PushedBatches) -> bytes:
         batch = push.take()
         if push.session.due_grant():
             self.credit_due = True
@@ -474,7 +490,7 @@ class Fetcher:
             partition.buffer.popleft()
         return batch
 
-    def _advance(self, partition: Partition, decoded: DecodedBatch) -> OffsetAndEpoch:
+    def _advance(self, partition: FetchedPartition, decoded: DecodedBatch) -> OffsetAndEpoch:
         partition.damaged_at = None
         assert partition.position is not None
         if decoded.next_offset <= partition.position.offset:
@@ -483,7 +499,7 @@ class Fetcher:
 
     def next_columns(
         self, decode: DecodeColumns = decode_columns, combined_max: int = 0
-    ) -> tuple[Partition, Any, OffsetAndEpoch, int] | None:
+    ) -> tuple[FetchedPartition, Any, OffsetAndEpoch, int] | None:
         """Like ``next_chunk``, but decode with ``decode_columns`` or ``decode_to_arrow``.
 
         With ``decode_columns``, small batches are combined until they have ``combined_max``
@@ -496,13 +512,13 @@ class Fetcher:
             partition.queued = False
             while partition.buffer and partition.deliverable:
                 item = partition.buffer[0]
-                if isinstance(item, Chunk):
+                if isinstance(item, RecordChunk):
                     partition.buffer.popleft()
                     self._queue(partition)
                     columns = as_columns(item.records)
                     made = columns.to_arrow() if decode is decode_to_arrow else columns
                     return partition, made, item.next_position, 0
-                if isinstance(item, Failure):
+                if isinstance(item, BufferedFailure):
                     self._take(partition)
                     continue
                 taken = self._take_columns(partition, item, decode)
@@ -517,7 +533,7 @@ class Fetcher:
         return None
 
     def _take_columns(
-        self, partition: Partition, push: Push, decode: DecodeColumns
+        self, partition: FetchedPartition, push: PushedBatches, decode: DecodeColumns
     ) -> tuple[Any, OffsetAndEpoch, int] | None:
         batch = self._next_batch(partition, push)
         try:
@@ -537,7 +553,7 @@ class Fetcher:
             return None
         return columns, position, size
 
-    def _damaged(self, partition: Partition, error: Exception) -> None:
+    def _damaged(self, partition: FetchedPartition, error: Exception) -> None:
         """Refetch a corrupt batch once before failing, in case it was corrupted in transit."""
         again = partition.damaged_at != _offset(partition)
         if again and not isinstance(error, NoCodec | TooNew):
@@ -558,19 +574,19 @@ class Fetcher:
             )
         )
 
-    def _fail(self, partition: Partition, error: Exception) -> None:
+    def _fail(self, partition: FetchedPartition, error: Exception) -> None:
         if isinstance(error, OffsetOutOfRangeError | LogTruncatedError):
             # The committed offset may be beyond the log, and auto-commit has to replace it.
             partition.committed = None
         if isinstance(error, OffsetOutOfRangeError):
             # The fetcher's owner applies auto.offset.reset.
             self._out_of_range.append((partition, error))
-            partition.phase = Phase.AWAITING
+            partition.phase = FetchPhase.AWAITING
             self.changed = True
         else:
             partition.fail(error)
 
-    def take_out_of_range(self) -> list[tuple[Partition, OffsetOutOfRangeError]]:
+    def take_out_of_range(self) -> list[tuple[FetchedPartition, OffsetOutOfRangeError]]:
         """Partitions whose position is outside the log; each is returned once."""
         taken, self._out_of_range = self._out_of_range, []
         return taken
@@ -591,12 +607,12 @@ class Fetcher:
                 self._refetch(partition)
 
 
-def _offset(partition: Partition) -> int:
+def _offset(partition: FetchedPartition) -> int:
     assert partition.position is not None
     return partition.position.offset
 
 
-def _partition_name(partition: Partition) -> str:
+def _partition_name(partition: FetchedPartition) -> str:
     return f"{partition.name.topic}-{partition.name.partition}"
 
 

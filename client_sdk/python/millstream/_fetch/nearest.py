@@ -12,7 +12,7 @@ from millstream._client.cluster import NodeInfo, PartitionInfo
 AVOID_MS = 5_000
 
 
-class Source(NamedTuple):
+class FetchSource(NamedTuple):
     """The replica from which to fetch a partition, and the partition's leader epoch."""
 
     node_id: int
@@ -21,7 +21,7 @@ class Source(NamedTuple):
 
 def choose_source(
     info: PartitionInfo, nodes: Mapping[int, NodeInfo], rack: str, avoided: int | None
-) -> Source | None:
+) -> FetchSource | None:
     """Return the replica to fetch from, or None while the partition has no leader.
 
     This is the leader, unless it is in another rack and ``rack`` has a replica that is not
@@ -44,8 +44,8 @@ def choose_source(
             and not node.fenced
         ]
         if near:
-            return Source(near[info.partition % len(near)], info.leader_epoch)
-    return Source(leader.node_id, info.leader_epoch)
+            return FetchSource(near[info.partition % len(near)], info.leader_epoch)
+    return FetchSource(leader.node_id, info.leader_epoch)
 
 
 def _is_in(node: NodeInfo, rack: str) -> bool:

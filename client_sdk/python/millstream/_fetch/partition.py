@@ -20,7 +20,7 @@ from millstream._fetch.records import ConsumerRecord
 from millstream._fetch.session import FetchSession, PartitionKey, pushed_bytes
 
 
-class Phase(Enum):
+class FetchPhase(Enum):
     """The state of a partition."""
 
     # The position is unknown. The committed offset or the reset offset is being looked up.
@@ -32,7 +32,7 @@ class Phase(Enum):
 
 
 # Looking up the member of an enum is slow before Python 3.12.
-_FETCHING = Phase.FETCHING
+_FETCHING = FetchPhase.FETCHING
 
 
 class OffsetAndEpoch(NamedTuple):
@@ -43,7 +43,7 @@ class OffsetAndEpoch(NamedTuple):
 
 
 @dataclass(slots=True)
-class Push:
+class PushedBatches:
     """Batches that arrived and are not decoded yet, in order. They still use credit."""
 
     session: FetchSession
@@ -62,13 +62,13 @@ class Push:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class BufferedFailure:
     """An error that is raised after the records before it in the buffer."""
 
     error: Exception
 
 
-class Chunk:
+class RecordChunk:
     """The decoded records of one batch, while they are being delivered to the application.
 
     The application takes them from ``iterator``, whose steps are atomic. Another thread may take
@@ -78,7 +78,10 @@ class Chunk:
     __slots__ = ("iterator", "next_position", "one_by_one", "partition", "processed", "records")
 
     def __init__(
-        self, partition: "Partition", records: list[ConsumerRecord], next_position: OffsetAndEpoch
+        self,
+        partition: "FetchedPartition",
+        records: list[ConsumerRecord],
+        next_position: OffsetAndEpoch,
     ) -> None:
         self.partition = partition
         self.records = records
@@ -123,13 +126,13 @@ class Chunk:
         return list(self.iterator)
 
 
-class Partition:
+class FetchedPartition:
     """The state of one partition of a consumer."""
 
     def __init__(self, name: TopicPartition, topic_id: bytes) -> None:
         self.name = name
         self.topic_id = topic_id
-        self.phase = Phase.AWAITING
+        self.phase = FetchPhase.AWAITING
         self.failure: Exception | None = None
         self.position: OffsetAndEpoch | None = None
         self.processed: OffsetAndEpoch | None = None
@@ -171,7 +174,7 @@ class Partition:
         self.high_watermark: int | None = None
         # The offset at which the stream waits, which is lower while a transaction holds it back.
         self.readable_end: int | None = None
-        self.buffer: deque[Push | Chunk | Failure] = deque()
+        self.buffer: deque[PushedBatches | RecordChunk | BufferedFailure] = deque()
         # True while it is in the queue of partitions with buffered records.
         self.queued = False
 
@@ -200,7 +203,7 @@ class Partition:
         """True if it should be read and is not on a stream yet."""
         return (
             self.session is None
-            and self.phase is Phase.FETCHING
+            and self.phase is FetchPhase.FETCHING
             and not (self.paused or self.revoked)
             and bool(self.topic_id)
         )
@@ -222,7 +225,7 @@ class Partition:
             self.origin = position or self.origin
         self.rewinding = False
         self.position = self.processed = self.fetched = position
-        self.phase = Phase.AWAITING if position is None else Phase.FETCHING
+        self.phase = FetchPhase.AWAITING if position is None else FetchPhase.FETCHING
         self.failure = None
         self.damaged_at = None
         self.retry_at_ms = 0
@@ -241,16 +244,16 @@ class Partition:
 
     def fail(self, error: Exception) -> None:
         """Raise this error at every poll until the position is set."""
-        self.phase = Phase.FAILED
+        self.phase = FetchPhase.FAILED
         self.failure = error
 
     def buffered_bytes(self) -> int:
         """Bytes of batches that are not decoded yet."""
-        return sum(item.cost for item in self.buffer if isinstance(item, Push))
+        return sum(item.cost for item in self.buffer if isinstance(item, PushedBatches))
 
     def drop_buffer(self) -> None:
         """Drop everything buffered and release its credit."""
         for item in self.buffer:
-            if isinstance(item, Push):
+            if isinstance(item, PushedBatches):
                 item.session.released(item.cost)
         self.buffer.clear()

@@ -11,7 +11,7 @@ This module does no I/O, and receives the monotonic time as ``now_ms``.
 _ANSWER_SHARE = 0.5
 
 
-class Lease:
+class MemberLease:
     """The session deadline and the heartbeat schedule of one member."""
 
     def __init__(self, session_timeout_ms: int, heartbeat_interval_ms: int) -> None:

@@ -7,7 +7,7 @@ from millstream._group.types import CloseStream, OpenStream, Output, SendToGroup
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
 
-class Outbox:
+class MemberOutbox:
     """Queues a member's effects in order, and numbers its streams and messages."""
 
     def __init__(self) -> None:

@@ -8,9 +8,9 @@ partition). The member loses all partitions when the session expires, when the c
 it, or when the application has not polled for too long. In the last case it leaves the group, and
 is in POLL_TIMED_OUT until the next poll.
 
-A partition is revoked in three steps. First, it disappears from the assignment (``Revoking``). Then
-the owner of this object lets the application finish, commits, and calls ``released``. Finally, the
-member immediately sends a heartbeat without the partition.
+A partition is revoked in three steps. First, it disappears from the assignment
+(``RevocationBegun``). Then the owner of this object lets the application finish, commits, and calls
+``released``. Finally, the member immediately sends a heartbeat without the partition.
 
 The coordinator rejects a subscription that names a forbidden topic. The member then joins without
 that topic, and regularly tries to add it again. Joining again causes no rebalance.
@@ -31,8 +31,8 @@ from millstream._group.commits import (
     OffsetsToCommit,
     offset_messages,
 )
-from millstream._group.lease import Lease
-from millstream._group.outbox import Outbox
+from millstream._group.lease import MemberLease
+from millstream._group.outbox import MemberOutbox
 from millstream._group.ownership import Ownership, by_topic, from_topics, join_message
 from millstream._group.types import (
     FATAL_CODES,
@@ -40,15 +40,15 @@ from millstream._group.types import (
     TRANSITIONS,
     Assigned,
     Denied,
-    Failed,
     FindCoordinator,
     GroupConfig,
     GroupEvent,
     GroupState,
     Lost,
+    MemberFailed,
     Output,
     Owned,
-    Revoking,
+    RevocationBegun,
 )
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
@@ -67,13 +67,13 @@ class GroupSession:
         self.member_epoch = 0
         self.commits = CommitQueue(config.backoff_ms, make_error)
         self._ownership = Ownership()
-        self._lease = Lease(config.session_timeout_ms, config.heartbeat_interval_ms)
+        self._lease = MemberLease(config.session_timeout_ms, config.heartbeat_interval_ms)
         self._subscribed: frozenset[str] = frozenset()
         # The subscribed topics without the forbidden ones, and when to add those again.
         self._topics: frozenset[str] = frozenset()
         self._include_at_ms: int | None = None
         self._pattern = ""
-        self._outbox = Outbox()
+        self._outbox = MemberOutbox()
         self._join_correlation_id = 0
         self._retry_at_ms: int | None = None
         self._attempts = 0
@@ -351,7 +351,7 @@ class GroupSession:
         self._forget_member()
         self.commits.fail_all(error)
         self._go(GroupEvent.REFUSED)
-        self._outbox.put(Failed(error))
+        self._outbox.put(MemberFailed(error))
 
     def _poll_overdue(self, now_ms: int) -> bool:
         silent_ms = 0 if self.polling or self.state not in _ACTIVE else now_ms - self._polled_at_ms
@@ -395,7 +395,7 @@ class GroupSession:
 
     def _report(self, leaving: Owned, added: Owned) -> None:
         if leaving:
-            self._outbox.put(Revoking(leaving))
+            self._outbox.put(RevocationBegun(leaving))
         if added:
             self._outbox.put(Assigned(added))
 

@@ -134,7 +134,7 @@ class Assigned:
 
 
 @dataclass(frozen=True, slots=True)
-class Revoking:
+class RevocationBegun:
     """Stop delivering these partitions, let the application finish, commit, call ``released``."""
 
     partitions: Owned
@@ -149,7 +149,7 @@ class Lost:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class MemberFailed:
     """The member cannot continue."""
 
     error: MillstreamError
@@ -168,8 +168,8 @@ Output = (
     | SendToGroup
     | CloseStream
     | Assigned
-    | Revoking
+    | RevocationBegun
     | Lost
-    | Failed
+    | MemberFailed
     | Denied
 )

@@ -1,6 +1,6 @@
 """Buffers records in batches per partition, within the limit of buffer.memory.
 
-An ``Intake`` fills the batches, and the sender takes them. Neither waits for the other, so a
+An ``RecordIntake`` fills the batches, and the sender takes them. Neither waits for the other, so a
 program that is interrupted in the middle of an append can still flush. This module does no I/O, and
 receives the clock as an argument.
 """
@@ -15,7 +15,7 @@ from millstream._client.config import ProducerConfig
 from millstream._client.retry import Random
 from millstream._errors import MillstreamError
 from millstream._producer.batch import Batch
-from millstream._producer.intake import Intake
+from millstream._producer.intake import RecordIntake
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 
 # The maximum number of replaced intakes whose bytes are still counted individually.
@@ -48,9 +48,9 @@ class Accumulator:
         self._refusal: Callable[[], MillstreamError] | None = None
         # True once the producer has stopped sending.
         self.ended = False
-        self.intake = Intake(config, self, clock, random)
+        self.intake = RecordIntake(config, self, clock, random)
         # The intakes whose bytes are counted individually: the current one and its predecessors.
-        self._intakes: dict[Intake, None] = {self.intake: None}
+        self._intakes: dict[RecordIntake, None] = {self.intake: None}
         # The producer and next sequence number for forgotten topics, by topic id and partition.
         self.sequences: dict[tuple[bytes, int], tuple[tuple[int, int], int]] = {}
         # The bytes of closed batches that have not been released yet.
@@ -154,7 +154,7 @@ class Accumulator:
         self._refusal = error
         self._use_new_intake()
 
-    def renew(self, intake: Intake) -> Intake:
+    def renew(self, intake: RecordIntake) -> RecordIntake:
         """Replace this intake if it is still the current one, and return the current intake."""
         if self.intake is intake:
             self._use_new_intake()
@@ -165,7 +165,7 @@ class Accumulator:
         return self.intake
 
     def _use_new_intake(self) -> None:
-        made = Intake(self._config, self, self._clock, self._random)
+        made = RecordIntake(self._config, self, self._clock, self._random)
         self._intakes[made] = None
         self.intake = made
         self.on_renewed()

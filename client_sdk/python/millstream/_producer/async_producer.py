@@ -22,11 +22,11 @@ from millstream._producer.at_exit import give_up_the_last, give_up_the_transacti
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
-from millstream._producer.dispatcher import Dispatcher
+from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.process_loops import OnCommit, run_async
-from millstream._producer.processing import Processing, StopSignal
+from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
 from millstream._producer.record_input import check_many
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
@@ -60,7 +60,7 @@ class AsyncProducer(UnsupportedProducerNames):
         client = self._client
         self._core = ProducerCore(self._config, client.cluster, client.clock, client.random)
         self._accumulator = self._core.accumulator
-        self._dispatcher = Dispatcher(self._core, client, self._done)
+        self._dispatcher = ProducerDispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
         self._inputs = Inputs(self._core)
         self._accumulator.on_ready = self._schedule
@@ -294,7 +294,7 @@ class AsyncProducer(UnsupportedProducerNames):
         retry can fix, such as ProducerFencedError, PermissionDeniedError and UnknownTopicError.
         """
         self._transactions.check()
-        state = Processing(self._core, handler, on_error, max_attempts, stop)
+        state = ProcessState(self._core, handler, on_error, max_attempts, stop)
         self._inputs.attach(consumer)
         await run_async(self, consumer, state, on_commit)
 

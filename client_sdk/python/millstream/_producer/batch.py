@@ -61,7 +61,7 @@ DeliveryCallback = Callable[[MillstreamError | None, RecordMetadata], object]
 NO_BYTES = -1
 
 
-class Draft:
+class BatchDraft:
     """The records of a batch that may still grow.
 
     One thread adds records, while another may close the draft at any moment. A record's key is
@@ -196,7 +196,7 @@ class Batch:
         # The monotonic time of the first record, from which delivery.timeout.ms is counted.
         self.created_ms = created_ms
         # The draft to which records are added, or None once the batch is closed.
-        self.draft: Draft | None = None
+        self.draft: BatchDraft | None = None
         # Set when the batch is closed. The columns are kept until the batch is encoded.
         self.count = 0
         self.values: Sequence[bytes | None] = ()

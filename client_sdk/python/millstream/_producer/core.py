@@ -13,9 +13,9 @@ from millstream._client.transaction_input import Activity
 from millstream._errors import BufferFullError, MillstreamError, UnsupportedCodecError
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
-from millstream._producer.intake import Append, HeadersInput, Intake, Place
+from millstream._producer.intake import Append, HeadersInput, Place, RecordIntake
 from millstream._producer.receipt import Flushed
-from millstream._producer.sender import Sender
+from millstream._producer.sender import BatchSender
 from millstream.record import CODEC_NUMBERS
 from millstream.record import UnsupportedCodecError as CodecError
 from millstream.record.compression import require_codec
@@ -42,7 +42,7 @@ class ProducerCore:
         self.config = config
         self.clock, self.random = clock, random
         self.accumulator = Accumulator(config, clock, random)
-        self.sender = Sender(config, self.accumulator, cluster, random)
+        self.sender = BatchSender(config, self.accumulator, cluster, random)
         self._failed_before = 0
         self.acks = int(_WIRE_ACKS[config.acks])
         self.codec = CODEC_NUMBERS[config.compression_type]
@@ -84,7 +84,7 @@ class ProducerCore:
             if self.accumulator.intake is intake:  # not replaced meanwhile
                 return
 
-    def _appender(self, intake: Intake) -> Append:
+    def _appender(self, intake: RecordIntake) -> Append:
         """Return the function that appends a record.
 
         Without serializers, it is the intake's method.

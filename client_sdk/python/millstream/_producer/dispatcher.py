@@ -37,7 +37,7 @@ from millstream.v1.broker_service_pb2 import ProduceResponse
 _RESTORED = "the cluster was restored from a backup or emptied"
 
 
-class Dispatcher:
+class ProducerDispatcher:
     """The producer's I/O.
 
     ``on_done`` receives every batch that was delivered or has failed. The batch's records count

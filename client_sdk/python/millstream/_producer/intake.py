@@ -24,8 +24,8 @@ from millstream._producer.batch import (
     NO_BYTES,
     RECORD_OVERHEAD_BYTES,
     Batch,
+    BatchDraft,
     DeliveryCallback,
-    Draft,
 )
 from millstream._producer.frames import is_running
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
@@ -55,7 +55,7 @@ _REFUSALS = (RecordTooLargeError, UnknownPartitionError, InvalidRequestError)
 
 
 class Append(Protocol):
-    """The signature of ``Intake.append``."""
+    """The signature of ``RecordIntake.append``."""
 
     def __call__(
         self,
@@ -88,11 +88,11 @@ class Memory(Protocol):
     def draft_full(self) -> None:
         """Report that a batch is full and can be sent immediately."""
 
-    def renew(self, intake: "Intake") -> "Intake":
+    def renew(self, intake: "RecordIntake") -> "RecordIntake":
         """Replace this intake if it is still the current one, and return the current intake."""
 
 
-class Lane:
+class PartitionLane:
     """A partition's queue, and the draft to which its records are currently appended."""
 
     __slots__ = ("draft", "queue")
@@ -102,7 +102,7 @@ class Lane:
         self.draft = _CLOSED
 
 
-_CLOSED = Draft(Batch("", -1, 0))
+_CLOSED = BatchDraft(Batch("", -1, 0))
 _CLOSED.free_bytes = NO_BYTES
 _CLOSED.end()
 
@@ -115,15 +115,15 @@ class TopicLanes:
     def __init__(self, queues: TopicQueues, random: Random) -> None:
         self.queues = queues
         self._random = random
-        self.by_number: dict[int, Lane] = {}
+        self.by_number: dict[int, PartitionLane] = {}
         # The lanes of recently used keys.
-        self.by_key: dict[bytes, Lane] = {}
+        self.by_key: dict[bytes, PartitionLane] = {}
         # The lane for records without a key, until its batch is full or sent. If this is None, the
         # next such record chooses a lane.
-        self.sticky: Lane | None = None
+        self.sticky: PartitionLane | None = None
         self._last_sticky = 0
 
-    def lane(self, partition: int) -> Lane:
+    def lane(self, partition: int) -> PartitionLane:
         """The lane of a partition. Raises UnknownPartitionError."""
         lane = self.by_number.get(partition)
         if lane is None:
@@ -132,10 +132,10 @@ class TopicLanes:
                 raise UnknownPartitionError(
                     f"{self.queues.name} has partitions 0 to {len(partitions) - 1}, not {partition}"
                 )
-            lane = self.by_number[partition] = Lane(partitions[partition])
+            lane = self.by_number[partition] = PartitionLane(partitions[partition])
         return lane
 
-    def choose_sticky(self) -> Lane:
+    def choose_sticky(self) -> PartitionLane:
         """Choose another partition for records without a key, one with a leader if possible."""
         partitions = self.queues.info.partitions
         led = [p.partition for p in partitions if p.leader_id is not None]
@@ -147,7 +147,7 @@ class TopicLanes:
         return lane
 
 
-class Intake:
+class RecordIntake:
     """Appends records to drafts. Any thread may call ``append`` and ``append_many``."""
 
     def __init__(
@@ -256,7 +256,7 @@ class Intake:
         finally:
             turn.append(None)
 
-    def _next_intake(self) -> "Intake":
+    def _next_intake(self) -> "RecordIntake":
         """Return the intake for an append that found this intake busy.
 
         This is the same intake if the other append finishes soon, and a new one if that append is
@@ -273,7 +273,7 @@ class Intake:
     def _append_slowly(
         self,
         lanes: TopicLanes,
-        lane: Lane,
+        lane: PartitionLane,
         size: int,
         record: tuple[Any, Any, HeadersInput, int | None, int | None, DeliveryCallback | None],
     ) -> Place | None:
@@ -359,7 +359,7 @@ class Intake:
     def _append_run(
         self,
         lanes: TopicLanes,
-        lane: Lane | None,
+        lane: PartitionLane | None,
         values: Sequence[bytes | None],
         keys: Sequence[bytes | None] | None,
         start: int,
@@ -445,7 +445,7 @@ class Intake:
             self._topics.pop(topic, None)  # the topic was deleted just now
         return None
 
-    def _lane_of_key(self, lanes: TopicLanes, key: bytes) -> Lane:
+    def _lane_of_key(self, lanes: TopicLanes, key: bytes) -> PartitionLane:
         """Choose the partition of a key, and cache it."""
         partition_of = partitioner_of(self._config.partitioner, lanes.queues.info)
         number = partition_of(key, len(lanes.queues.partitions))
@@ -461,7 +461,9 @@ class Intake:
             f"a record of {size} bytes exceeds max.request.size={self._record_bytes_max}"
         )
 
-    def _is_full(self, lanes: TopicLanes, lane: Lane, size: int, timestamp_ms: int) -> bool:
+    def _is_full(
+        self, lanes: TopicLanes, lane: PartitionLane, size: int, timestamp_ms: int
+    ) -> bool:
         """Return True if a record with this size or timestamp no longer fits into the lane's draft.
 
         The lane then has no draft, and records without a key switch to another partition.
@@ -483,7 +485,9 @@ class Intake:
             lanes.sticky = None
         return True
 
-    def _draft_with_space(self, lane: Lane, size: int, wanted: int = 0) -> Draft | None:
+    def _draft_with_space(
+        self, lane: PartitionLane, size: int, wanted: int = 0
+    ) -> BatchDraft | None:
         """Return a draft with space for ``size`` bytes, and for up to ``wanted`` bytes if possible.
 
         Returns None if buffer.memory is exhausted.
@@ -493,7 +497,7 @@ class Intake:
             return draft
         if draft.closed:
             queue = lane.queue
-            draft = Draft(Batch(queue.topic.name, queue.number, self._clock.monotonic_ms()))
+            draft = BatchDraft(Batch(queue.topic.name, queue.number, self._clock.monotonic_ms()))
         least = size - draft.free_bytes
         usual = max(_GRANT_BYTES, wanted, draft.granted)  # doubling keeps grants infrequent
         grant = max(least, min(usual, self._batch_bytes - draft.granted))
@@ -508,7 +512,7 @@ class Intake:
         self.granted += grant
         return draft
 
-    def _counts(self, lane: Lane, draft: Draft, index: int) -> bool:
+    def _counts(self, lane: PartitionLane, draft: BatchDraft, index: int) -> bool:
         """Return True if the records from ``index`` on were added before the draft was closed.
 
         If they are the draft's first records, this also queues its batch.
@@ -523,4 +527,4 @@ def _is_immutable(header: tuple[str, Any]) -> bool:
     return type(header) is tuple and type(header[1]) is bytes
 
 
-_APPENDS = (Intake.append.__code__, Intake.append_many.__code__)
+_APPENDS = (RecordIntake.append.__code__, RecordIntake.append_many.__code__)

@@ -15,7 +15,7 @@ from millstream._producer.batch import Batch
 SEQUENCE_ERRORS = (OutOfOrderSequenceError, UnknownProducerError)
 
 
-class Outcome(enum.Enum):
+class AttemptOutcome(enum.Enum):
     """What to do with a batch after a failed attempt."""
 
     # Send it again with the same sequence.
@@ -39,35 +39,35 @@ def outcome_of(
     retries_max: int,
     restore_possible: bool,
     transactional: bool = False,
-) -> Outcome:
+) -> AttemptOutcome:
     """Decide what to do with the batch. ``batch.indeterminate`` must already include this attempt.
 
     ``earlier`` holds the partition's unacknowledged batches before this one. ``restore_possible``
     is true if the metadata watch is down, so that a restore would not have been noticed yet.
     """
     if batch.abandoned:
-        return Outcome.FAIL
+        return AttemptOutcome.FAIL
     if isinstance(error, ProducerFencedError):
-        return Outcome.FATAL
+        return AttemptOutcome.FATAL
     if isinstance(error, InvalidProducerEpochError):
         # A transaction's timeout also raises the epoch. The abort shows whether it was a fencing.
-        return Outcome.FAIL if transactional else Outcome.FATAL
+        return AttemptOutcome.FAIL if transactional else AttemptOutcome.FATAL
     if idempotent and isinstance(error, SEQUENCE_ERRORS):
         if any(not before.needs_new_epoch for before in earlier):
             # An earlier batch must be appended first. This batch is then in sequence.
-            return Outcome.RETRY
+            return AttemptOutcome.RETRY
         if transactional:
-            return Outcome.FAIL  # Only the coordinator may start a new epoch.
+            return AttemptOutcome.FAIL  # Only the coordinator may start a new epoch.
         if not batch.indeterminate:
-            return Outcome.AWAIT_NEW_EPOCH
+            return AttemptOutcome.AWAIT_NEW_EPOCH
         # An attempt may have been appended, so sending it under a new epoch could write it twice,
         # unless a restore has removed that attempt.
-        return Outcome.RETRY if restore_possible else Outcome.FAIL
+        return AttemptOutcome.RETRY if restore_possible else AttemptOutcome.FAIL
     if batch.attempts > retries_max:
-        return Outcome.FAIL
+        return AttemptOutcome.FAIL
     if isinstance(error, RecordTooLargeError):
-        return Outcome.SPLIT if batch.count > 1 else Outcome.FAIL
+        return AttemptOutcome.SPLIT if batch.count > 1 else AttemptOutcome.FAIL
     # With the same sequence a retry is safe even if the attempt may have been appended.
     if error.retriable or (idempotent and error.indeterminate):
-        return Outcome.RETRY
-    return Outcome.FAIL
+        return AttemptOutcome.RETRY
+    return AttemptOutcome.FAIL

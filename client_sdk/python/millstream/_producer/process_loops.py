@@ -1,4 +1,4 @@
-"""The loops of ``Producer.process`` and ``AsyncProducer.process``. ``Processing`` decides."""
+"""The loops of ``Producer.process`` and ``AsyncProducer.process``. ``ProcessState`` decides."""
 
 import asyncio
 import time
@@ -11,13 +11,13 @@ from typing import Any, Protocol
 from millstream._client.transaction_input import Deserialize, TransactionInput
 from millstream._errors import InvalidRequestError, MillstreamError
 from millstream._fetch.records import ConsumerRecord
-from millstream._producer.processing import POLL_MS, Processing, WrongHandlerError
+from millstream._producer.processing import POLL_MS, ProcessState, WrongHandlerError
 from millstream._producer.transactions import Transactions
 
 OnCommit = Callable[[list[ConsumerRecord]], object]
 
 
-class _Blocking(Protocol):
+class _BlockingProducer(Protocol):
     _transactions: Transactions
 
     def init_transactions(self) -> None: ...
@@ -34,7 +34,10 @@ class _Async(Protocol):
 
 
 def run_blocking(
-    producer: _Blocking, consumer: TransactionInput, state: Processing, on_commit: OnCommit | None
+    producer: _BlockingProducer,
+    consumer: TransactionInput,
+    state: ProcessState,
+    on_commit: OnCommit | None,
 ) -> None:
     """Process records in the calling thread."""
     if iscoroutinefunction(consumer._poll_records):
@@ -55,7 +58,7 @@ def run_blocking(
 
 
 async def run_async(
-    producer: _Async, consumer: TransactionInput, state: Processing, on_commit: OnCommit | None
+    producer: _Async, consumer: TransactionInput, state: ProcessState, on_commit: OnCommit | None
 ) -> None:
     """Process records in the calling task."""
     if not iscoroutinefunction(consumer._poll_records):
@@ -92,7 +95,7 @@ def _raw_records(consumer: TransactionInput) -> Iterator[Deserialize]:
 
 @contextmanager
 def _calling(
-    producer: _Blocking | _Async, consumer: TransactionInput, state: Processing
+    producer: _BlockingProducer | _Async, consumer: TransactionInput, state: ProcessState
 ) -> Iterator[None]:
     """Enclose a transaction's calls of the application, and return the unused records."""
     try:

@@ -62,12 +62,12 @@ class WrongHandlerError(TypeError):
 
 
 @dataclass(slots=True)
-class _Failure:
+class _ProcessFailure:
     attempts: int
     error: Exception
 
 
-class Processing:
+class ProcessState:
     """The state of one ``process`` call. Its driver polls, runs ``calls`` in a transaction, and
     then reports ``committed`` or ``failed``."""
 
@@ -90,7 +90,7 @@ class Processing:
         self._now_ms, config = core.clock.monotonic_ms, core.config
         self._timeout_ms = config.transaction_timeout_ms
         self._backoff = Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, core.random)
-        self._failures: dict[tuple[Any, ...], _Failure] = {}
+        self._failures: dict[tuple[Any, ...], _ProcessFailure] = {}
         # The most records for the next poll, or None for max.poll.records.
         self.limit: int | None = None
         # The records of the poll that this transaction has not taken.
@@ -123,7 +123,9 @@ class Processing:
             now_ms = self._now_ms()
             self._is_handling, self._call_ms = False, now_ms - self._called_at_ms
 
-    def _call(self, raw: ConsumerRecord, failure: _Failure | None, deserialize: Deserialize) -> Any:
+    def _call(
+        self, raw: ConsumerRecord, failure: _ProcessFailure | None, deserialize: Deserialize
+    ) -> Any:
         if failure is None or failure.attempts < self._max_attempts:
             self._taken[-1] = record = deserialize(raw)
             return self._handler(record)
@@ -174,7 +176,7 @@ class Processing:
             if len(taken) == 1:
                 self._count_failure(taken[0], error)
             else:  # The record may succeed in a transaction of its own.
-                self._failures.setdefault(_key(taken[-1]), _Failure(0, error))
+                self._failures.setdefault(_key(taken[-1]), _ProcessFailure(0, error))
         elif _is_transient(error):
             _log.warning("retrying from the committed offsets after %s", error)
             if len(taken) > 1:  # The transaction may have been too large for a buffer or a timeout.
@@ -197,7 +199,7 @@ class Processing:
 
     def _count_failure(self, record: ConsumerRecord, error: Exception) -> bool:
         """Count a failed attempt, and return True if the handler gets another attempt."""
-        failure = self._failures.setdefault(_key(record), _Failure(0, error))
+        failure = self._failures.setdefault(_key(record), _ProcessFailure(0, error))
         if failure.attempts >= self._max_attempts:
             error.add_note(f"on_error has failed for {_name(record)}, which is not committed")
             raise error

@@ -44,7 +44,7 @@ from millstream._errors.status import from_reason
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import Batch, Durability
 from millstream._producer.call import PRODUCER_EPOCH_MAX, ProduceCall, ProducerIdentity
-from millstream._producer.outcome import SEQUENCE_ERRORS, Outcome, outcome_of
+from millstream._producer.outcome import SEQUENCE_ERRORS, AttemptOutcome, outcome_of
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 from millstream._producer.transaction_state import TransactionState, copy_of
 from millstream.record.batch import SEQUENCE_MODULUS
@@ -62,7 +62,7 @@ _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
 _DURABILITIES = {durability.value: durability for durability in Durability}
 
 
-class Sender:
+class BatchSender:
     """Turns a producer's queued batches into requests, and processes their responses."""
 
     def __init__(
@@ -350,18 +350,18 @@ class Sender:
             restore_possible=self._cluster.interrupted,
             transactional=self.transaction is not None,
         )
-        if outcome is Outcome.RETRY:
+        if outcome is AttemptOutcome.RETRY:
             self._retry(queue, batch, error, now_ms)
-        elif outcome is Outcome.AWAIT_NEW_EPOCH:
+        elif outcome is AttemptOutcome.AWAIT_NEW_EPOCH:
             batch.needs_new_epoch = True
             self.new_epoch_due = True
-        elif outcome is Outcome.SPLIT:
+        elif outcome is AttemptOutcome.SPLIT:
             place = len(earlier)
             batch.add_waiter(self.on_done)  # the original batch keeps the callbacks
             queue.in_flight[place : place + 1] = batch.split()
             queue.retrying = True
             queue.retry_at_ms = now_ms
-        elif outcome is Outcome.FATAL:
+        elif outcome is AttemptOutcome.FATAL:
             self.fail_all(error)
         else:
             self._fail(queue, batch, error)

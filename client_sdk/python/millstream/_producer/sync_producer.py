@@ -27,12 +27,12 @@ from millstream._producer.at_exit import abort_the_last, send_the_last, watch_ex
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
-from millstream._producer.dispatcher import Dispatcher
+from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.frames import is_running
 from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.process_loops import OnCommit, run_blocking
-from millstream._producer.processing import Processing, StopSignal
+from millstream._producer.processing import ProcessState, StopSignal
 from millstream._producer.receipt import Flushed, Receipt, Receipts
 from millstream._producer.record_input import check_many
 from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
@@ -71,7 +71,7 @@ class Producer(UnsupportedProducerNames):
         # Receives one item per finished batch, and one on close. A condition variable could
         # deadlock, because a signal handler may wait while the interrupted thread holds the lock.
         self._news: SimpleQueue[None] = SimpleQueue()
-        self._dispatcher = Dispatcher(self._core, client, self._done)
+        self._dispatcher = ProducerDispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
         self._inputs = Inputs(self._core)
         self._accumulator.on_ready = self._accumulator.on_full = self._wake
@@ -320,7 +320,7 @@ class Producer(UnsupportedProducerNames):
         retry can fix, such as ProducerFencedError, PermissionDeniedError and UnknownTopicError.
         """
         self._transactions.check()
-        state = Processing(self._core, handler, on_error, max_attempts, stop)
+        state = ProcessState(self._core, handler, on_error, max_attempts, stop)
         self._inputs.attach(consumer)
         run_blocking(self, consumer, state, on_commit)
 

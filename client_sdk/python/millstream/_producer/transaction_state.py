@@ -38,7 +38,7 @@ _TRANSIENT = (
 )
 
 
-class Phase(enum.Enum):
+class TransactionPhase(enum.Enum):
     """The phase of the transaction. Each value explains why a call is not allowed in that phase."""
 
     IDLE = "no transaction is open; use producer.transaction() or call begin_transaction()"
@@ -54,7 +54,7 @@ class TransactionState:
     """The current transaction of one producer."""
 
     def __init__(self) -> None:
-        self.phase = Phase.IDLE
+        self.phase = TransactionPhase.IDLE
         # Why the transaction cannot commit, or None.
         self.failure: MillstreamError | None = None
         # True once a request may have opened the transaction at its coordinator.
@@ -63,7 +63,10 @@ class TransactionState:
     @property
     def may_send(self) -> bool:
         """True if queued batches and offsets may be sent."""
-        return self.failure is None and self.phase in (Phase.OPEN, Phase.FLUSHING)
+        return self.failure is None and self.phase in (
+            TransactionPhase.OPEN,
+            TransactionPhase.FLUSHING,
+        )
 
     @property
     def may_be_fenced(self) -> bool:
@@ -73,7 +76,7 @@ class TransactionState:
 
     def check_send(self) -> None:
         """Raise an error unless the application may add records or offsets."""
-        if self.failure is not None or self.phase is not Phase.OPEN:
+        if self.failure is not None or self.phase is not TransactionPhase.OPEN:
             raise self.refusal()
 
     def refusal(self) -> MillstreamError:
@@ -85,7 +88,7 @@ class TransactionState:
 
     def fail(self, error: MillstreamError) -> MillstreamError:
         """Doom the transaction, and return the error as the application must receive it."""
-        if self.phase in (Phase.IDLE, Phase.COMMITTING):
+        if self.phase in (TransactionPhase.IDLE, TransactionPhase.COMMITTING):
             return error  # A send has overlapped the commit, and is not part of the transaction.
         reported = _as_reported(error)
         if self.may_send:
@@ -94,7 +97,7 @@ class TransactionState:
 
     def reset(self) -> None:
         """Forget the transaction that has ended."""
-        self.phase, self.failure, self.is_used = Phase.IDLE, None, False
+        self.phase, self.failure, self.is_used = TransactionPhase.IDLE, None, False
 
 
 def _as_reported(error: MillstreamError) -> MillstreamError:

@@ -28,9 +28,9 @@ from millstream._errors import (
 from millstream._loggers import get_logger
 from millstream._producer.call import ProducerIdentity
 from millstream._producer.core import ProducerCore
-from millstream._producer.dispatcher import Dispatcher
+from millstream._producer.dispatcher import ProducerDispatcher
 from millstream._producer.transaction_calls import TransactionCalls
-from millstream._producer.transaction_state import Phase, TransactionState, copy_of
+from millstream._producer.transaction_state import TransactionPhase, TransactionState, copy_of
 
 _log = get_logger("millstream")
 # After these responses to an abort, the coordinator has no open transaction with this epoch.
@@ -48,7 +48,9 @@ _Ending = asyncio.Task[MillstreamError | None]
 class Transactions:
     """The transactions of one producer. Timeouts are in seconds, and None means no limit."""
 
-    def __init__(self, core: ProducerCore, client: AsyncClient, dispatcher: Dispatcher) -> None:
+    def __init__(
+        self, core: ProducerCore, client: AsyncClient, dispatcher: ProducerDispatcher
+    ) -> None:
         self._config = core.config
         self._sender = core.sender
         self._accumulator = core.accumulator
@@ -68,7 +70,7 @@ class Transactions:
     @property
     def in_progress(self) -> bool:
         """True if a transaction has begun and has not ended. This is thread-safe."""
-        return self._state.phase is not Phase.IDLE
+        return self._state.phase is not TransactionPhase.IDLE
 
     @property
     def failure(self) -> MillstreamError | None:
@@ -95,16 +97,18 @@ class Transactions:
         """Open a transaction, after the previous one has ended."""
         await self.init()
         state, limit_s = self._state, self._config.default_api_timeout_ms / 1000
-        if state.phase is Phase.ABORTING or not (self._abort is None or self._abort.done()):
+        if state.phase is TransactionPhase.ABORTING or not (
+            self._abort is None or self._abort.done()
+        ):
             await self._outcome(self._abort_task(), "abort", limit_s)
         self.check()
-        if state.phase is not Phase.IDLE:
+        if state.phase is not TransactionPhase.IDLE:
             raise InvalidTransactionStateError(state.phase.value)
         self._commit = self._abort = self._last_error = None
         self._sender.drop_transaction()  # A send may have overlapped the previous commit.
         # An aborted transaction's offsets may still be waiting for their coordinator.
         self._sending_offsets = asyncio.Lock()
-        state.phase = Phase.OPEN
+        state.phase = TransactionPhase.OPEN
 
     async def send_offsets(self, offsets: GroupOffsets, timeout: float | None = None) -> None:
         """Add offsets to the open transaction. A failure dooms the transaction.
@@ -172,9 +176,9 @@ class Transactions:
         """Commit the open transaction, or keep waiting for an earlier call's commit."""
         if self._commit is None:
             self.check()
-            if not (self._state.phase is Phase.OPEN and self._state.may_be_fenced):
+            if not (self._state.phase is TransactionPhase.OPEN and self._state.may_be_fenced):
                 self._state.check_send()
-            self._state.phase = Phase.FLUSHING
+            self._state.phase = TransactionPhase.FLUSHING
             for queue in tuple(self._accumulator.active):
                 self._accumulator.close_drafts(queue)
             self._commit = self._spawn(self._run_commit())
@@ -195,9 +199,9 @@ class Transactions:
         if self._sender.fatal is not None:
             return self._sender.fatal
         if not state.may_send:
-            state.phase = Phase.OPEN
+            state.phase = TransactionPhase.OPEN
             return state.refusal()
-        state.phase = Phase.COMMITTING
+        state.phase = TransactionPhase.COMMITTING
         try:
             await self._end(commit=True)
         except MillstreamError as error:
@@ -219,7 +223,7 @@ class Transactions:
             self._last_error = error
 
     def _commit_failed(self, error: MillstreamError) -> MillstreamError:
-        self._state.phase = Phase.OPEN
+        self._state.phase = TransactionPhase.OPEN
         if isinstance(error, TransactionAbortedError):
             error.indeterminate = False  # The retry of a successful commit would have succeeded.
         elif error.indeterminate:
@@ -258,8 +262,8 @@ class Transactions:
                 self._fail_transaction(
                     TransactionAbortedError("the application has aborted the transaction")
                 )
-            if state.phase is Phase.OPEN:
-                state.phase = Phase.ABORTING
+            if state.phase is TransactionPhase.OPEN:
+                state.phase = TransactionPhase.ABORTING
             self._abort = self._spawn(self._run_abort(self._commit))
         return self._abort
 
@@ -267,9 +271,9 @@ class Transactions:
         state = self._state
         if commit is not None:
             await asyncio.wait((commit,))
-        if self._sender.fatal is not None or state.phase is Phase.IDLE:
+        if self._sender.fatal is not None or state.phase is TransactionPhase.IDLE:
             return self._sender.fatal
-        state.phase = Phase.ABORTING
+        state.phase = TransactionPhase.ABORTING
         # The abort starts a new epoch, so brokers reject any batch that is still in flight.
         self._dispatcher.drop_transaction()
         try:
@@ -297,7 +301,10 @@ class Transactions:
         try:
             if self.in_progress and self._sender.fatal is None and not self._dispatcher.closed:
                 has_content = self._state.is_used or self._sender.pending()
-                if self._state.phase in (Phase.OPEN, Phase.FLUSHING) and has_content:
+                if (
+                    self._state.phase in (TransactionPhase.OPEN, TransactionPhase.FLUSHING)
+                    and has_content
+                ):
                     _log.warning("the producer is closing with an open transaction; aborting it")
                 with suppress(MillstreamError):
                     await self.abort(limit_s if timeout is None else min(timeout, limit_s))

@@ -24,7 +24,7 @@ def parse_core_fields(text: str, headers: Headers, timestamp_ms: int) -> CoreFie
         fields["message"] = text
     else:
         fields = document
-    line = _Line(fields, headers)
+    line = _LineFields(fields, headers)
     return CoreFields(
         time=line.take("time", as_time) or record_time(timestamp_ms),
         level=line.take("level", _level),
@@ -40,7 +40,7 @@ def parse_core_fields(text: str, headers: Headers, timestamp_ms: int) -> CoreFie
     )
 
 
-class _Line:
+class _LineFields:
     """The places in which the fields of one line are looked up."""
 
     def __init__(self, fields: dict[str, Any], headers: Headers) -> None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Unpack
 
 from millstream._client.options import ClientOptions
-from millstream._search.listing import Listing, OnProgress
+from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, fields_request
 from millstream.v1 import search_fields_pb2 as pb
 
@@ -93,7 +93,7 @@ def search_fields(
     request = fields_request(
         topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
     )
-    responses = Listing(request, allow_partial=allow_partial).run(on_progress, settings)
+    responses = ListingSearch(request, allow_partial=allow_partial).run(on_progress, settings)
     return _list_from_proto(responses[-1].list)
 
 
@@ -114,7 +114,9 @@ async def async_search_fields(
     request = fields_request(
         topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
     )
-    responses = await Listing(request, allow_partial=allow_partial).run_async(on_progress, settings)
+    responses = await ListingSearch(request, allow_partial=allow_partial).run_async(
+        on_progress, settings
+    )
     return _list_from_proto(responses[-1].list)
 
 

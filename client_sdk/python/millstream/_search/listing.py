@@ -19,7 +19,7 @@ from millstream.v1 import search_service_pb2 as pb
 OnProgress = Callable[[SearchProgress], object] | None
 
 
-class Listing(SearchState):
+class ListingSearch(SearchState):
     """One listing. It has no cursor, so it starts again if its broker fails."""
 
     def __init__(self, request: Message, *, allow_partial: bool) -> None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal, Unpack
 
 from millstream._client.options import ClientOptions
-from millstream._search.listing import Listing, OnProgress
+from millstream._search.listing import ListingSearch, OnProgress
 from millstream._search.request import Time, patterns_request
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
@@ -114,7 +114,7 @@ def search_patterns(
         include_unchanged=include_unchanged,
         limit=limit,
     )
-    listing = Listing(request, allow_partial=allow_partial)
+    listing = ListingSearch(request, allow_partial=allow_partial)
     return _list_from_proto(listing.run(on_progress, settings))
 
 
@@ -141,7 +141,7 @@ async def async_search_patterns(
         include_unchanged=include_unchanged,
         limit=limit,
     )
-    listing = Listing(request, allow_partial=allow_partial)
+    listing = ListingSearch(request, allow_partial=allow_partial)
     return _list_from_proto(await listing.run_async(on_progress, settings))
 
 

@@ -138,7 +138,7 @@ class Channel(grpc.aio.Channel):
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
     ) -> Any:
-        """See ``grpc.aio.Channel``."""
+        """Return the callable for a method with one request and one response."""
         return self._multicallable(
             method,
             request_serializer,
@@ -153,7 +153,7 @@ class Channel(grpc.aio.Channel):
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
     ) -> Any:
-        """See ``grpc.aio.Channel``."""
+        """Return the callable for a method with one request and a stream of responses."""
         return self._multicallable(
             method,
             request_serializer,
@@ -168,7 +168,7 @@ class Channel(grpc.aio.Channel):
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
     ) -> Any:
-        """See ``grpc.aio.Channel``."""
+        """Return the callable for a method with a stream of requests and one response."""
         return self._multicallable(
             method,
             request_serializer,
@@ -183,7 +183,7 @@ class Channel(grpc.aio.Channel):
         response_deserializer: Any = None,
         _registered_method: bool | None = False,
     ) -> Any:
-        """See ``grpc.aio.Channel``."""
+        """Return the callable for a method that streams in both directions."""
         return self._multicallable(
             method,
             request_serializer,
@@ -192,7 +192,7 @@ class Channel(grpc.aio.Channel):
         )
 
     def begin(self, call: ClientCall) -> None:
-        """See ``CallChannel``."""
+        """Register a new call, and start it as soon as it has credentials and a connection."""
         self._calls[call] = None
         if self._idle_timer is not None:
             self._idle_timer.cancel()
@@ -218,7 +218,7 @@ class Channel(grpc.aio.Channel):
                 self._connect()
 
     def ended(self, call: ClientCall) -> None:
-        """See ``CallChannel``."""
+        """Forget a finished call. After the last one, start the idle timer."""
         self._calls.pop(call, None)
         self._waiting.pop(call, None)
         if not self._calls and self._idle_s and self._idle_timer is None:
@@ -340,18 +340,18 @@ class Channel(grpc.aio.Channel):
     # States
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
-        """See ``grpc.aio.Channel``."""
+        """Return the connectivity. With ``try_to_connect``, an idle channel connects."""
         if try_to_connect and self._state is _S.IDLE:
             self._connect()
         return self._state
 
     async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
-        """See ``grpc.aio.Channel``."""
+        """Wait until the connectivity differs from ``last_observed_state``."""
         while self._state is last_observed_state:
             await self._changed.wait()
 
     async def channel_ready(self) -> None:
-        """See ``grpc.aio.Channel``."""
+        """Connect, and wait until the channel is ready."""
         state = self.get_state(try_to_connect=True)
         while state is not _S.READY:
             await self.wait_for_state_change(state)
@@ -360,7 +360,7 @@ class Channel(grpc.aio.Channel):
     # Closing
 
     async def close(self, grace: float | None = None) -> None:
-        """See ``grpc.aio.Channel``: calls in progress are cancelled."""
+        """Close the channel. Calls that outlast ``grace`` seconds are cancelled."""
         if grace and self._calls:
             ended = asyncio.Event()
             for call in self._calls:

@@ -126,7 +126,7 @@ class ClientCall:
         self._begun.set()
 
     def headers_received(self, fields: Fields, end_stream: bool) -> None:
-        """See ``StreamUser``."""
+        """Handle the response's headers, or its trailers if they end the stream."""
         if end_stream:
             if self._initial is None:
                 self._initial = []
@@ -146,7 +146,7 @@ class ClientCall:
         return [] if self._on_response is None else self._on_response(code, details)
 
     def stream_lost(self, code: int | None, reason: str) -> None:
-        """See ``StreamOwner``."""
+        """Fail the call, because its stream was reset or its connection was lost."""
         if code is None:
             self._end(_S.UNAVAILABLE, reason, [])
         else:
@@ -157,7 +157,7 @@ class ClientCall:
             self._end(status, f"{reason} (HTTP/2 error {code})", [])
 
     def message_refused(self, fault: MessageFault) -> None:
-        """See ``StreamOwner``."""
+        """Fail the call, because a response was invalid or too large."""
         self._abort(fault.code, str(fault))
 
     def data_ended(self) -> None:
@@ -201,7 +201,7 @@ class ClientCall:
     # ``grpc.aio.Call``
 
     def cancel(self) -> bool:
-        """See ``grpc.aio.Call``."""
+        """Cancel the call. Returns False if it has already finished."""
         if self._status is not None:
             return False
         self._cancelled_here = True
@@ -209,49 +209,49 @@ class ClientCall:
         return True
 
     def cancelled(self) -> bool:
-        """See ``grpc.aio.Call``."""
+        """Return True if the call has finished with the status CANCELLED."""
         return self._status is not None and self._status[0] is _S.CANCELLED
 
     def done(self) -> bool:
-        """See ``grpc.aio.Call``."""
+        """Return True if the call has finished."""
         return self._status is not None
 
     def time_remaining(self) -> float | None:
-        """See ``grpc.aio.Call``."""
+        """Return the seconds until the deadline, or None without a deadline."""
         if self._deadline_s is None:
             return None
         return max(0.0, self._deadline_s - self._loop.time())
 
     def add_done_callback(self, callback: Callable[[Any], None]) -> None:
-        """See ``grpc.aio.Call``."""
+        """Call ``callback`` with this call when it finishes, or now if it has finished."""
         if self._status is not None:
             callback(self)
         else:
             self._callbacks.append(callback)
 
     async def initial_metadata(self) -> grpc.aio.Metadata:
-        """See ``grpc.aio.Call``."""
+        """Wait for the response's headers, and return their metadata."""
         await self._headers_arrived.wait()
         return grpc.aio.Metadata(*metadata_of(self._initial or []))
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
-        """See ``grpc.aio.Call``."""
+        """Wait until the call finishes, and return the metadata of its trailers."""
         return grpc.aio.Metadata(*metadata_of((await self._final())[2]))
 
     async def code(self) -> grpc.StatusCode:
-        """See ``grpc.aio.Call``."""
+        """Wait until the call finishes, and return its status code."""
         return (await self._final())[0]
 
     async def details(self) -> str:
-        """See ``grpc.aio.Call``."""
+        """Wait until the call finishes, and return its status message."""
         return (await self._final())[1]
 
     async def debug_error_string(self) -> str:
-        """See ``grpc.aio.Call``."""
+        """Return the same text as ``details``."""
         return (await self._final())[1]
 
     async def wait_for_connection(self) -> None:
-        """See ``grpc.aio.Call``."""
+        """Wait until the call has begun, and raise its error if it has failed."""
         await self._begun.wait()
         self._raise_for_status()
 
@@ -287,7 +287,7 @@ class ClientCall:
         return data
 
     async def write(self, request: Any) -> None:
-        """See ``grpc.aio.StreamStreamCall``."""
+        """Send one request. Raises InvalidStateError after ``done_writing`` or the end."""
         if self._status is not None:
             raise asyncio.InvalidStateError("RPC already finished.")
         if self._half_closed:
@@ -314,12 +314,12 @@ class ClientCall:
         return not self._half_closed and self._stream.send_now(data)  # type: ignore[union-attr]
 
     def when_drained(self, callback: Callable[[], None]) -> None:
-        """See ``Stream.when_drained``."""
+        """Call ``callback`` once, when more may be sent. Does nothing without a stream."""
         if self._stream is not None:
             self._stream.when_drained(callback)
 
     async def done_writing(self) -> None:
-        """See ``grpc.aio.StreamStreamCall``."""
+        """End the stream of requests."""
         if self._status is None and not self._half_closed:
             self._half_closed = True
             if self._stream is not None:
@@ -343,7 +343,7 @@ class ClientCall:
     # Responses
 
     async def read(self) -> Any:
-        """See ``grpc.aio.StreamStreamCall``."""
+        """Return the next response, or ``grpc.aio.EOF`` after the last one."""
         try:
             if self._stream is None:
                 await self._begun.wait()

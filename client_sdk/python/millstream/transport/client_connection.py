@@ -62,7 +62,7 @@ class ClientConnection(Connection):
         self._host_check: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Set up the new socket, and begin to check that the server's host is still there."""
         super().connection_made(transport)
         endpoint = transport.get_extra_info("socket")
         if endpoint is not None and self._host_timeout_s:

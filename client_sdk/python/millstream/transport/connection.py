@@ -138,7 +138,7 @@ class Connection(asyncio.BufferedProtocol):
     # Callbacks from asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Adopt the transport, and set its write limits and socket options."""
         self.transport = transport = cast("asyncio.Transport", transport)
         self._limit_writes()
         endpoint = transport.get_extra_info("socket")
@@ -150,7 +150,7 @@ class Connection(asyncio.BufferedProtocol):
             self._keepalive = self.loop.call_later(self.limits.keepalive_s, self._ping_if_silent)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the space for the next read, after any bytes kept from the last one."""
         kept = self._reader.kept
         if not kept:
             self._kept = 0
@@ -160,7 +160,7 @@ class Connection(asyncio.BufferedProtocol):
         return self._buffer[self._kept :]
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Parse the bytes that were just read."""
         self._received_s = self.loop.time()
         self._parse(self._buffer[: self._kept + nbytes])
 
@@ -175,19 +175,19 @@ class Connection(asyncio.BufferedProtocol):
             return b""
 
     def eof_received(self) -> bool:
-        """See ``asyncio.BaseProtocol``."""
+        """Let asyncio close the transport, because HTTP/2 has no half-closed connections."""
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """End the connection and its streams."""
         self._end(f"the connection was lost: {exc}" if exc else "the connection was closed")
 
     def pause_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Stop sending, because the transport's buffer is full."""
         self.outbox.full = True
 
     def resume_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Continue sending, because the transport's buffer has drained."""
         self.outbox.full = False
         self._wake()
 
@@ -245,7 +245,7 @@ class Connection(asyncio.BufferedProtocol):
     def data_received(
         self, stream_id: int, data: memoryview, flow_bytes: int, end_stream: bool
     ) -> None:
-        """See ``FrameHandler``."""
+        """Check the payload of a DATA frame, and pass it to its stream."""
         if self._block is not None:
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a header block is interrupted")
         if not flow_bytes:
@@ -267,7 +267,7 @@ class Connection(asyncio.BufferedProtocol):
             self._fail_stream(fault)
 
     def frame_received(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
-        """See ``FrameHandler``."""
+        """Check and handle a frame other than DATA."""
         if not self._settings_seen and (kind != SETTINGS or flags & ACK):
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         if (self._block is not None) != (kind == CONTINUATION):

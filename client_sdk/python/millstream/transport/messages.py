@@ -185,7 +185,7 @@ class MessageReader:
         return _decompress_up_to(self._decompress, message, min(bytes_max, self.bytes_max))
 
     def decompress_if_small(self, message: Compressed) -> bytes | None:
-        """See the function ``decompress_if_small``."""
+        """Return the decompressed message, or None if it is too large to decompress at once."""
         assert self._decompress is not None
         return decompress_if_small(self._decompress, message, self.bytes_max)
 
@@ -203,7 +203,7 @@ class FirstMessageReader(MessageReader):
         self._seen = 0
 
     def feed(self, data: memoryview) -> list[bytes]:
-        """See ``MessageReader``."""
+        """Consume the next bytes, and return the first message once it is complete."""
         if self._first is None:
             return []
         self._seen += len(data)
@@ -228,7 +228,7 @@ class BodyReader(MessageReader):
         self._body = bytearray()
 
     def feed(self, data: memoryview) -> list[bytes]:
-        """See ``MessageReader``."""
+        """Collect the next bytes of the body. Only ``last`` returns it."""
         if not self.bytes_max:
             return []
         self._have += len(data)
@@ -243,7 +243,7 @@ class BodyReader(MessageReader):
         return []
 
     def last(self) -> bytes:
-        """See ``MessageReader``."""
+        """Return the whole body, after the stream has ended."""
         body = b"".join((*self._parts, self._body))
         self.clear()
         return body

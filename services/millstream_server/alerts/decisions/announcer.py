@@ -1,4 +1,11 @@
-"""Turns the transitions of a rule's alerts into events, and decides which of them notify."""
+"""Turns the transitions of a rule's alerts into events, and decides which of them notify.
+
+An alert is *announced* once its destinations are due to receive its firing. Suppose that a rule
+with ``--by service`` fires for 50 services at once. All 50 enter the history, but only the 20 worst
+are announced. The other 30 share one *overflow* alert: "Also firing for 30 more groups". If further
+groups fire, the overflow is renewed at most once a minute. It resolves once each of its groups has
+resolved, or has been announced separately.
+"""
 
 import hashlib
 from collections.abc import Collection, Iterator
@@ -6,8 +13,8 @@ from copy import copy
 
 from msgspec.structs import replace
 
-from millstream_server.alerts.decisions.rule import Rule
-from millstream_server.alerts.decisions.state import Alert, Event, RuleState, Status
+from millstream_server.alerts.decisions.rule import EvaluatedRule
+from millstream_server.alerts.decisions.state import Alert, RuleState, Status, TransitionEvent
 from millstream_server.alerts.decisions.wording import EXAMPLES_MAX, overflow_message, summary
 
 #: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.
@@ -21,7 +28,7 @@ CHANGED = "The rule was changed"
 class Announcer:
     """A destination receives the resolution of exactly those alerts whose firing it received."""
 
-    def __init__(self, state: RuleState, events: list[Event]) -> None:
+    def __init__(self, state: RuleState, events: list[TransitionEvent]) -> None:
         """The new events are appended to ``events``."""
         self._state = state
         self._events = events
@@ -31,7 +38,7 @@ class Announcer:
         yield from self._state.alerts.values()
         yield from filter(None, (self._state.overflow, self._state.failure))
 
-    def announced(self) -> Iterator[Event]:
+    def announced(self) -> Iterator[TransitionEvent]:
         """Yield the firing of each alert that the destinations know."""
         for alert in self.alerts():
             if alert.is_announced and self._state.rule.destinations:
@@ -70,10 +77,11 @@ class Announcer:
             self.resolve(state.overflow, now_ms)
             state.overflow = None
 
-    def readdress(self, rule: Rule) -> None:
+    def readdress(self, rule: EvaluatedRule) -> None:
         """Replace the rule, and move its alerts to the new destinations. To Alertmanager, an alert
         with other labels is another alert."""
-        state, old = self._state, self._state.rule
+        state = self._state
+        old = self._state.rule
         kept = set(old.destinations) & set(rule.destinations) if old.labels == rule.labels else ()
         self._notify_all("resolved", kept, rule.updated_ms, CHANGED)
         state.rule = rule
@@ -81,11 +89,12 @@ class Announcer:
             state.revision_ms = rule.updated_ms
         self._notify_all("firing", kept, rule.updated_ms)
 
-    def event(self, alert: Alert, status: Status, now_ms: int, reason: str = "") -> Event:
+    def event(self, alert: Alert, status: Status, now_ms: int, reason: str = "") -> TransitionEvent:
         """Return the event for a transition. Its id is the same on every broker."""
-        state, rule = self._state, self._state.rule
+        state = self._state
+        rule = self._state.rule
         identity = rule.rule_id, state.revision_ms, alert.role, alert.labels, alert.since_ms, status
-        return Event(
+        return TransitionEvent(
             id=hashlib.sha256(ascii(identity).encode()).hexdigest()[:32],
             rule=rule,
             alert=copy(alert),
@@ -107,7 +116,8 @@ class Announcer:
         new = _worst_first([alert for alert in waiting if not alert.is_summarized])
         if not new:
             return
-        state.summarized_ms, state.held = now_ms, []
+        state.summarized_ms = now_ms
+        state.held = []
         if state.overflow is not None:
             worst = new.pop(0)
             worst.is_announced = True
@@ -129,7 +139,8 @@ class Announcer:
         for alert in self.alerts():
             if names and alert.is_announced:
                 event = self.event(alert, status, now_ms, reason)
-                event.destinations, event.needs_history = names, False
+                event.destinations = names
+                event.needs_history = False
                 self._events.append(event)
 
     def _try_to_announce(self, alert: Alert, now_ms: int) -> bool:
@@ -144,12 +155,13 @@ class Announcer:
         return True
 
     def _allowance(self, now_ms: int) -> int:
-        state, oldest_ms = self._state, now_ms - ANNOUNCING_MS
+        state = self._state
+        oldest_ms = now_ms - ANNOUNCING_MS
         state.announced_ms = [time_ms for time_ms in state.announced_ms if time_ms > oldest_ms]
         return ANNOUNCED_MAX - len(state.announced_ms)
 
 
-def _overflow(rule: Rule, alerts: list[Alert], now_ms: int) -> Alert:
+def _overflow(rule: EvaluatedRule, alerts: list[Alert], now_ms: int) -> Alert:
     return Alert(
         role="overflow",
         since_ms=now_ms,

@@ -17,7 +17,7 @@ _TABLE_BYTES_MAX = 2 * 1024 * 1024
 _Value = TypeVar("_Value")
 
 
-class Values(Protocol):
+class RuleValues(Protocol):
     """The values of a rule over time. ``Series`` implements this."""
 
     def window(self, end_ms: int) -> Window:
@@ -30,7 +30,7 @@ class Values(Protocol):
         """Return the positions of a group's newest lines."""
 
 
-class Verdict(Struct):
+class WindowVerdict(Struct):
     """The outcome of one window."""
 
     fired: dict[Key, Alert] = {}
@@ -43,7 +43,7 @@ class Verdict(Struct):
     has_too_many_groups: bool = False
 
 
-class Condition(ABC):
+class RuleCondition(ABC):
     """Judges the windows of one rule, in the order of their ends."""
 
     def __init__(self, state: RuleState, step_ms: int) -> None:
@@ -52,18 +52,18 @@ class Condition(ABC):
         #: The patterns of recent alerts, by their labels. They are log text, and never stored.
         self.signatures: dict[tuple[str, ...], Signature] = {}
 
-    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
         """Read the baseline if that is still necessary, and return the gaps that prevent it."""
         yield from ()
         return ()
 
     @abstractmethod
-    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
+    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
         """Judge a window, which may be incomplete. ``earlier`` has the decided windows that late
         lines may have changed, oldest first."""
 
 
-def alert_for(values: Values, window: Window, key: Key, labels: tuple[str, ...]) -> Alert:
+def alert_for(values: RuleValues, window: Window, key: Key, labels: tuple[str, ...]) -> Alert:
     """Return an alert that begins with a window in which its group has lines."""
     group = window.groups[key]
     return Alert(

@@ -9,7 +9,7 @@ from hashlib import blake2b
 
 import msgspec
 
-from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import group_of
 from millstream_server.logs.line.fields import Line
@@ -53,7 +53,7 @@ class ErasedGroups(ABC):
         (self.erased if is_erased else self.kept).add(digest)
         return is_erased
 
-    def has_alert(self, rule: Rule, alert: Alert) -> bool:
+    def has_alert(self, rule: EvaluatedRule, alert: Alert) -> bool:
         """Return True if an alert has a value of an erased group."""
         if alert.role == "overflow":
             return self.has_example(rule.topics, alert.message)
@@ -62,7 +62,8 @@ class ErasedGroups(ABC):
     def remove_from(self, state: RuleState) -> int:
         """Remove the erased groups, and return their number. No resolution is sent, because it
         would repeat the values."""
-        rule, expected = state.rule, state.expected or {}
+        rule = state.rule
+        expected = state.expected or {}
         keys = {key for key, alert in state.alerts.items() if self.has_alert(rule, alert)}
         for key, labels in expected.items():
             if self.has_group(rule.topics, dict(zip(rule.group_by, labels, strict=True))):
@@ -73,7 +74,8 @@ class ErasedGroups(ABC):
             state.delayed.discard(key)
             expected.pop(key, None)
         held = [alert for alert in state.held if not self.has_alert(rule, alert)]
-        count, state.held = len(keys) + len(state.held) - len(held), held
+        count = len(keys) + len(state.held) - len(held)
+        state.held = held
         if state.overflow is not None and self.has_alert(rule, state.overflow):
             state.overflow.message = state.overflow.message.partition(_EXAMPLES)[0]
             count += 1

@@ -1,18 +1,27 @@
-"""The state machine of one rule. Live ticks, replays and backtests all run it."""
+"""The state machine of one rule. Live ticks, replays and backtests all run it.
+
+A rule with ``--above 10 --within 5m`` has a window that ends every five seconds. At each tick,
+``advance`` passes the windows that have ended to the rule's condition, which returns the groups
+that fire or resolve. The ``Announcer`` turns these into events. The windows of the last minute are
+judged again, so a line that arrives 40 seconds late can still fire an alert.
+
+A *gap* is a reason why a window may lack lines, such as a partition without a leader. If the lines
+are expected to appear, the window is decided later. A gap that lasts makes the rule fail, which
+notifies like any other alert. After an interruption, up to an hour of windows is replayed.
+"""
 
 from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
-from millstream_server.alerts.decisions.condition import Condition, Values, fitting
-from millstream_server.alerts.decisions.coverage import covered_topics
-from millstream_server.alerts.decisions.new_pattern import NewPattern
+from millstream_server.alerts.decisions.condition import RuleCondition, RuleValues, fitting
+from millstream_server.alerts.decisions.new_pattern import NewPatternCondition
 from millstream_server.alerts.decisions.outages import REPLAY_MS, note_outage, oldest_timely_ms
-from millstream_server.alerts.decisions.rule import LATE_MS, Rule
-from millstream_server.alerts.decisions.silence import Silence
-from millstream_server.alerts.decisions.state import Alert, Event, RuleState
-from millstream_server.alerts.decisions.threshold import Threshold
+from millstream_server.alerts.decisions.rule import LATE_MS, EvaluatedRule
+from millstream_server.alerts.decisions.silence import SilenceCondition
+from millstream_server.alerts.decisions.state import Alert, RuleState, TransitionEvent
+from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.standing.windows.model import Gap, Window
@@ -23,10 +32,10 @@ _FAILED_REPLAY_MS = 300_000
 #: How long a failover may take. A longer interruption is an outage.
 FAILOVER_MS = 10_000
 
-_CONDITIONS: dict[str, type[Condition]] = {
-    "threshold": Threshold,
-    "silence": Silence,
-    "new_pattern": NewPattern,
+_CONDITIONS: dict[str, type[RuleCondition]] = {
+    "threshold": ThresholdCondition,
+    "silence": SilenceCondition,
+    "new_pattern": NewPatternCondition,
 }
 # The lines behind these gaps are expected to appear, so their windows are decided later.
 _TEMPORARY = frozenset({"loading", "behind", "unavailable", "transaction"})
@@ -41,7 +50,7 @@ _PATIENCE_MS = {
 _TOO_MANY = Gap("cut", "it has too many groups to track; narrow its query or its fields")
 
 
-def initial_state(rule: Rule) -> RuleState:
+def initial_state(rule: EvaluatedRule) -> RuleState:
     """Return the state of a new rule."""
     time_ms = rule.updated_ms
     return RuleState(
@@ -62,7 +71,7 @@ class RuleMachine:
         self._past_step_ms = past_step_ms
         self._interval_ms = interval_ms
         #: The caller removes the events and resets the flag when it stores the state.
-        self.events: list[Event] = []
+        self.events: list[TransitionEvent] = []
         self.has_changed = False
         self._begin(state)
 
@@ -89,13 +98,14 @@ class RuleMachine:
 
     @property
     def signatures(self) -> Mapping[tuple[str, ...], Signature]:
-        """See ``Condition``."""
+        """The patterns of recent alerts, by their labels."""
         return self._condition.signatures
 
-    def edit(self, rule: Rule, *, owner_reads_all: bool) -> None:
+    def edit(self, rule: EvaluatedRule, *, owner_reads_all: bool) -> None:
         """Continue with a changed or muted rule. The state has values from lines, so a new owner
         inherits it only if that user may read every topic that the rule can select."""
-        state, old = self.state, self.state.rule
+        state = self.state
+        old = self.state.rule
         self.has_changed = True
         is_adopted = rule.owner != old.owner
         if rule.subject != old.subject or (is_adopted and not owner_reads_all):
@@ -116,7 +126,7 @@ class RuleMachine:
 
     def check_topics(self, readable: Iterable[str], existing: Container[str]) -> None:
         """Take note of the topics that the rule selects and that its owner may read."""
-        topics, self._lost_topic = covered_topics(self.state, readable, existing)
+        topics, self._lost_topic = _covered_topics(self.state, readable, existing)
         self.has_changed |= topics != self.state.topics
         self.state.topics = topics
 
@@ -149,9 +159,10 @@ class RuleMachine:
             self.announcer.resolve(skipped, now_ms)
         state.evaluated_ms = state.skipped_ms = now_ms - replay_ms
 
-    def advance(self, values: Values, now_ms: int) -> Iterator[None]:
+    def advance(self, values: RuleValues, now_ms: int) -> Iterator[None]:
         """Decide the windows that have ended by ``now_ms``."""
-        state, step_ms = self.state, self.step_ms
+        state = self.state
+        step_ms = self.step_ms
         ends = range(self._aligned(state.evaluated_ms) + step_ms, now_ms + 1, step_ms)
         if not ends:
             if state.evaluated_ms > now_ms + FAILOVER_MS:
@@ -172,8 +183,10 @@ class RuleMachine:
                 break
             if not unprepared:
                 gaps = (*gaps, *self._decide(values, window, earlier))
-                earlier, self.has_decided = [], True
-            state.evaluated_ms, self.window_gaps = end_ms, gaps
+                earlier = []
+                self.has_decided = True
+            state.evaluated_ms = end_ms
+            self.window_gaps = gaps
             yield
         self._note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
 
@@ -190,7 +203,8 @@ class RuleMachine:
         self.gap = gap
         if gap is None and state.failure is not None:
             self.announcer.resolve(state.failure, now_ms)
-            state.failure, state.quiet_since_ms = None, now_ms
+            state.failure = None
+            state.quiet_since_ms = now_ms
         elif gap is not None and now_ms - self._gap_since_ms >= _patience_ms(gap):
             if state.failure is None:
                 state.failure = Alert(role="failure", since_ms=now_ms, message=gap.message)
@@ -198,15 +212,16 @@ class RuleMachine:
             state.failure.message = gap.message
         self.announcer.catch_up(now_ms)
 
-    def _look_ahead(self, values: Values, end_ms: int, gaps: Sequence[Gap]) -> Iterator[None]:
+    def _look_ahead(self, values: RuleValues, end_ms: int, gaps: Sequence[Gap]) -> Iterator[None]:
         """Let the lines that are available fire, while older windows wait for the other lines."""
         if self.state.rule.kind == "silence" or any(gap.kind == "loading" for gap in gaps):
             return
         earlier = yield from self._windows(values, self._aligned(end_ms - LATE_MS), end_ms)
         self._decide(values, replace(values.window(end_ms), gaps=tuple(gaps)), earlier)
 
-    def _decide(self, values: Values, window: Window, earlier: Sequence[Window]) -> list[Gap]:
-        state, end_ms = self.state, window.end_ms
+    def _decide(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> list[Gap]:
+        state = self.state
+        end_ms = window.end_ms
         verdict = self._condition.judge(values, window, earlier)
         for key in verdict.resolved:
             self.announcer.resolve(state.alerts.pop(key), end_ms)
@@ -224,11 +239,12 @@ class RuleMachine:
             group.value is not None and all(group.labels[: len(state.rule.group_by)])
             for group in window.groups.values()
         ):
-            state.has_matched = self.has_changed = True
+            state.has_matched = True
+            self.has_changed = True
         return [_TOO_MANY] if verdict.has_too_many_groups or len(fired) < len(verdict.fired) else []
 
     def _windows(
-        self, values: Values, first_ms: int, stop_ms: int
+        self, values: RuleValues, first_ms: int, stop_ms: int
     ) -> Generator[None, None, list[Window]]:
         windows = []
         for end_ms in range(first_ms, stop_ms, self.step_ms):
@@ -236,7 +252,7 @@ class RuleMachine:
             yield
         return windows
 
-    def _window(self, values: Values, end_ms: int) -> Window:
+    def _window(self, values: RuleValues, end_ms: int) -> Window:
         window = values.window(end_ms)
         own = [gap for gap in (self._lost_topic, self._rejection) if gap is not None]
         return replace(window, gaps=(*own, *window.gaps)) if own else window
@@ -247,3 +263,21 @@ class RuleMachine:
 
 def _patience_ms(gap: Gap) -> int:
     return _PATIENCE_MS.get(gap.kind, 0)
+
+
+def _covered_topics(
+    state: RuleState, readable: Iterable[str], existing: Container[str]
+) -> tuple[dict[str, int], Gap | None]:
+    """Return the new value of ``RuleState.topics``, and a gap if one of them is now forbidden.
+    A pattern would otherwise silently select the others. A deletion is deliberate, so a deleted
+    topic is forgotten."""
+    rule = state.rule
+    topics = dict.fromkeys(readable, 0)
+    denied = sorted(name for name in state.topics.keys() - topics.keys() if name in existing)
+    if not denied:
+        return topics, None
+    message = (
+        f"{rule.owner} may no longer read the topic {denied[0]}; grant READ on it, edit the "
+        f"rule, or take it over with `millstream alert adopt {rule.name}`"
+    )
+    return topics | dict.fromkeys(denied, 0), Gap("denied", message)

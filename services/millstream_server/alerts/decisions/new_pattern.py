@@ -1,11 +1,19 @@
 """Fires for a pattern that the baseline lacks, for as long as it keeps occurring.
 
-The known patterns are not stored. Each evaluator computes them from the lines of the baseline.
+If ``timeout after <*> ms`` has not occurred in the last day, its first line fires an alert, which
+resolves after a window without such a line. Only a recent line makes a pattern new, so importing an
+old file fires nothing. The known patterns are not stored: each evaluator computes them from the
+lines of the baseline.
 """
 
 from collections.abc import Generator, Sequence
 
-from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
+from millstream_server.alerts.decisions.condition import (
+    RuleCondition,
+    RuleValues,
+    WindowVerdict,
+    alert_for,
+)
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import RuleState
 from millstream_server.logs.patterns.novelty import recognize
@@ -21,8 +29,8 @@ def _signature_in(group: Group) -> Signature:
     return Signature(*group.labels[-2:])
 
 
-class NewPattern(Condition):
-    """See ``Condition``."""
+class NewPatternCondition(RuleCondition):
+    """Remembers the patterns that have occurred, and recognizes new ones."""
 
     def __init__(self, state: RuleState, step_ms: int) -> None:
         super().__init__(state, step_ms)
@@ -30,9 +38,10 @@ class NewPattern(Condition):
         self._marks: set[int] = set()
         self._prepared_ms: int | None = None
 
-    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
         """Learn the patterns of the baseline, and forget those that have left it."""
-        state, prepared_ms = self._state, self._prepared_ms
+        state = self._state
+        prepared_ms = self._prepared_ms
         if prepared_ms is not None and end_ms - prepared_ms < state.rule.baseline_ms // _EXPIRIES:
             return ()
         baseline = values.lookback(end_ms)
@@ -53,12 +62,15 @@ class NewPattern(Condition):
             for key, group in baseline.groups.items()
             if key in state.alerts or key in state.covered_ms
         }
-        self._seen, self._marks, self._prepared_ms = {key for key, _ in known}, marks, end_ms
+        self._seen = {key for key, _ in known}
+        self._marks = marks
+        self._prepared_ms = end_ms
         return ()
 
-    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
-        """See ``Condition``."""
-        state, verdict = self._state, Verdict()
+    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+        """Fire the new patterns, and resolve those that have stopped or are no longer new."""
+        state = self._state
+        verdict = WindowVerdict()
         for judged in (*earlier, window):
             if not self._seen.issuperset(judged.groups):
                 self._discover(values, judged, window, verdict)
@@ -71,12 +83,15 @@ class NewPattern(Condition):
         verdict.value = len(state.alerts) + len(verdict.fired) - len(verdict.resolved)
         return verdict
 
-    def _discover(self, values: Values, window: Window, latest: Window, verdict: Verdict) -> None:
+    def _discover(
+        self, values: RuleValues, window: Window, latest: Window, verdict: WindowVerdict
+    ) -> None:
         state = self._state
         for key, group in _by_first_line(window):
             if key in self._seen:
                 continue
-            signature, newest = _signature_in(group), latest.groups.get(key, group)
+            signature = _signature_in(group)
+            newest = latest.groups.get(key, group)
             recognition = recognize(signature, self._marks)
             self._seen.add(key)
             self._marks.update(recognition.marks)
@@ -92,4 +107,6 @@ class NewPattern(Condition):
 
 
 def _by_first_line(window: Window) -> list[tuple[Key, Group]]:
-    return sorted(window.groups.items(), key=lambda item: (item[1].first_ms, item[0]))
+    groups = window.groups
+    keys = sorted(groups, key=lambda key: (groups[key].first_ms, key))
+    return [(key, groups[key]) for key in keys]

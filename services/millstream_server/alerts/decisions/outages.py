@@ -10,8 +10,11 @@ _OUTAGES_MAX = 32
 
 def note_outage(state: RuleState, start_ms: int, end_ms: int) -> None:
     """Record a period in which the cluster may not have accepted lines."""
-    if state.outages and state.outages[-1][1] >= start_ms:
-        start_ms = min(start_ms, state.outages.pop()[0])
+    if state.outages:
+        last_start_ms, last_end_ms = state.outages[-1]
+        if last_end_ms >= start_ms:
+            state.outages.pop()
+            start_ms = min(start_ms, last_start_ms)
     state.outages = [*state.outages, (start_ms, end_ms)][-_OUTAGES_MAX:]
 
 

@@ -22,7 +22,7 @@ _KINDS: dict[int, Kind] = {
 _SHORT_STEP_MS = 1000
 
 
-class Rule(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class EvaluatedRule(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """``AlertRule`` and ``AlertRuleRecord`` document the fields. The evaluator stores its own copy,
     because it must resolve the alerts of a rule that has been changed or deleted."""
 
@@ -75,10 +75,10 @@ class Rule(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return condition or self.query
 
 
-def rule_of(record: AlertRuleRecord) -> Rule:
+def rule_of(record: AlertRuleRecord) -> EvaluatedRule:
     """Convert a rule of the metadata."""
     rule = record.rule
-    return Rule(
+    return EvaluatedRule(
         rule_id=record.rule_id,
         name=rule.name,
         kind=_KINDS[rule.kind],

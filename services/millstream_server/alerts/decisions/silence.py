@@ -1,9 +1,19 @@
-"""Fires while no line of an expected group arrives."""
+"""Fires while no line of an expected group arrives.
+
+With ``--silence --by service``, a service is expected once it has logged a recent line; imported
+lines do not count. It fires if a complete window has none of its lines, and resolves with its next
+line. Time in which the cluster could not receive lines is not counted as silence.
+"""
 
 from collections.abc import Generator, Sequence
 from typing import NamedTuple
 
-from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, fitting
+from millstream_server.alerts.decisions.condition import (
+    RuleCondition,
+    RuleValues,
+    WindowVerdict,
+    fitting,
+)
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
@@ -17,15 +27,15 @@ class _LastLine(NamedTuple):
     samples: tuple[LineRef, ...] = ()
 
 
-class Silence(Condition):
-    """See ``Condition``. A group is never forgotten, because that would resolve its alert."""
+class SilenceCondition(RuleCondition):
+    """Watches the expected groups. It never forgets one, because that would resolve its alert."""
 
     def __init__(self, state: RuleState, step_ms: int) -> None:
         super().__init__(state, step_ms)
         self._last: dict[Key, _LastLine] = {}
         self._is_first = True
 
-    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
         """Expect the groups that logged just before the rule was created."""
         state = self._state
         if state.expected is None and not state.rule.group_by:
@@ -40,11 +50,13 @@ class Silence(Condition):
             yield
         return ()
 
-    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
-        """See ``Condition``."""
-        state, end_ms, window_ms = self._state, window.end_ms, self._state.rule.window_ms
+    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+        """Fire the expected groups that are silent, and resolve those that log again."""
+        state = self._state
+        end_ms = window.end_ms
+        window_ms = self._state.rule.window_ms
         assert state.expected is not None
-        verdict = Verdict(has_changed=self._is_first)
+        verdict = WindowVerdict(has_changed=self._is_first)
         windows = (window, *reversed(earlier))
         self._expect(state.expected, windows, verdict)
         counts = []
@@ -52,10 +64,12 @@ class Silence(Condition):
             last = self._last[key] = self._last_line(values, windows, key)
             count = window.groups[key].count if key in window.groups else 0
             counts.append(count)
-            if (2 * (last.arrived_ms - last.time_ms) > window_ms) != (key in state.delayed):
+            is_delayed = 2 * (last.arrived_ms - last.time_ms) > window_ms
+            if is_delayed != (key in state.delayed):
                 state.delayed ^= {key}
                 verdict.has_changed = True
-            if (alert := state.alerts.get(key)) is not None:
+            alert = state.alerts.get(key)
+            if alert is not None:
                 if count or last.time_ms > max(alert.last_line_ms, windows[-1].start_ms - 1):
                     alert.count = alert.value = count
                     verdict.resolved[key] = end_ms
@@ -72,27 +86,33 @@ class Silence(Condition):
         return verdict
 
     def _expect(
-        self, expected: dict[Key, tuple[str, ...]], windows: Sequence[Window], verdict: Verdict
+        self,
+        expected: dict[Key, tuple[str, ...]],
+        windows: Sequence[Window],
+        verdict: WindowVerdict,
     ) -> None:
         """Add the groups that log now. Older lines come from an import, and lines without the
         fields belong to no sender."""
         fresh_ms = oldest_timely_ms(self._state) - self._step_ms
         new = {
-            key: group.labels
+            key: window.groups[key].labels
             for window in windows
             for key in sorted(window.groups.keys() - expected.keys())
-            if (group := window.groups[key]).last_ms >= fresh_ms and any(group.labels)
+            if window.groups[key].last_ms >= fresh_ms and any(window.groups[key].labels)
         }
         added = fitting(expected, new)
         expected.update(added)
         verdict.has_changed |= bool(added)
         verdict.has_too_many_groups = len(added) < len(new)
 
-    def _last_line(self, values: Values, windows: Sequence[Window], key: Key) -> _LastLine:
+    def _last_line(self, values: RuleValues, windows: Sequence[Window], key: Key) -> _LastLine:
         unseen_ms = windows[-1].start_ms - 1
         known = self._last.get(key) or _LastLine(unseen_ms, unseen_ms)
         window = next((window for window in windows if key in window.groups), None)
-        if window is None or (time_ms := window.groups[key].last_ms) <= known.time_ms:
+        if window is None:
+            return known
+        time_ms = window.groups[key].last_ms
+        if time_ms <= known.time_ms:
             return known
         arrived_ms = min(windows[0].end_ms - self._step_ms, time_ms + LATE_MS)
         if self._is_first and key not in self._state.delayed:
@@ -101,8 +121,9 @@ class Silence(Condition):
         return _LastLine(time_ms, max(time_ms, arrived_ms), samples)
 
     def _is_silent(self, key: Key, last: _LastLine, end_ms: int) -> bool:
-        state, window_ms = self._state, self._state.rule.window_ms
-        outages = [outage for outage in state.outages if outage[0] < end_ms]
+        state = self._state
+        window_ms = self._state.rule.window_ms
+        outages = [(start, end) for start, end in state.outages if start < end_ms]
         excused_ms = sum(max(0, end - max(start, last.arrived_ms)) for start, end in outages)
         # Senders need time to connect to a new cluster, and to reconnect after an outage.
         ready_ms = max((state.floor_ms, *(end for _, end in outages))) + min(window_ms, LATE_MS)

@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.search.standing.windows.model import Key, LineRef
 
 Status = Literal["firing", "resolved"]
@@ -18,7 +18,7 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
     #: fires while the rule cannot be evaluated.
     role: Literal["group", "overflow", "failure"] = "group"
     since_ms: int
-    #: The values of ``Rule.group_by``, or the id of a pattern.
+    #: The values of ``EvaluatedRule.group_by``, or the id of a pattern.
     labels: tuple[str, ...] = ()
     count: int = 0
     value: float | None = None
@@ -40,12 +40,12 @@ class Alert(Struct, kw_only=True, omit_defaults=True):
 class RuleState(Struct, kw_only=True, omit_defaults=True):
     """Everything about a rule that a new evaluator cannot compute from the lines."""
 
-    rule: Rule
+    rule: EvaluatedRule
     #: The windows that end at or before this time have been decided.
     evaluated_ms: int
     #: The windows that end at or before this time precede the rule's current condition.
     floor_ms: int
-    #: ``Rule.updated_ms`` of the last change that made the alerts new to their receivers.
+    #: ``EvaluatedRule.updated_ms`` of the last change that made the alerts new to their receivers.
     revision_ms: int
     #: When an alert last resolved, or else when the rule began.
     quiet_since_ms: int
@@ -74,11 +74,11 @@ class RuleState(Struct, kw_only=True, omit_defaults=True):
     has_matched: bool = False
 
 
-class Event(Struct, kw_only=True, omit_defaults=True):
+class TransitionEvent(Struct, kw_only=True, omit_defaults=True):
     """A transition of an alert. It is stored until it is in the history and has been delivered."""
 
     id: str
-    rule: Rule
+    rule: EvaluatedRule
     alert: Alert
     status: Status
     time_ms: int

@@ -5,7 +5,7 @@ from heapq import nlargest
 
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_server.alerts.decisions.machine import RuleMachine
-from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.logs.patterns.signatures import Signature
@@ -15,11 +15,14 @@ DOUBTFUL = "no line has given the rule a value yet, and it may have a mistake"
 Signatures = Mapping[tuple[str, ...], Signature]
 
 
-def firing_of(rule: Rule, alert: Alert, signatures: Signatures) -> pb.AlertFiring:
+def firing_of(rule: EvaluatedRule, alert: Alert, signatures: Signatures) -> pb.AlertFiring:
     """Describe an alert of a group."""
-    group, query = group_of(rule, alert), query_of(rule, alert)
-    if (signature := signatures.get(alert.labels)) is not None:
-        group, query = {"pattern": signature.text}, rule.narrowed(condition_for_id(signature))
+    group = group_of(rule, alert)
+    query = query_of(rule, alert)
+    signature = signatures.get(alert.labels)
+    if signature is not None:
+        group = {"pattern": signature.text}
+        query = rule.narrowed(condition_for_id(signature))
     return pb.AlertFiring(group=group, value=alert.value or 0, since_ms=alert.since_ms, query=query)
 
 
@@ -28,7 +31,8 @@ def status_of(
 ) -> pb.AlertStatus:
     """Describe a rule with its worst groups. It is OK only if there is evidence for that.
     ``is_doubtful`` says that a warning shows a probable mistake in the rule."""
-    state, alerts = machine.state, machine.state.alerts.values()
+    state = machine.state
+    alerts = machine.state.alerts.values()
     worst = nlargest(listed_max, alerts, key=lambda alert: alert.value or 0)
     status = pb.AlertStatus(
         state=pb.ALERT_STATE_UNKNOWN,
@@ -40,7 +44,8 @@ def status_of(
         firing_total=len(alerts),
     )
     if state.failure is not None:
-        status.state, status.since_ms = pb.ALERT_STATE_FAILING, state.failure.since_ms
+        status.state = pb.ALERT_STATE_FAILING
+        status.since_ms = state.failure.since_ms
         status.error = state.failure.message
     elif alerts:
         status.state = pb.ALERT_STATE_FIRING
@@ -52,5 +57,6 @@ def status_of(
     elif state.expected == {}:
         status.error = "no group has logged yet, so none can fall silent"
     else:
-        status.state, status.since_ms = pb.ALERT_STATE_OK, state.quiet_since_ms
+        status.state = pb.ALERT_STATE_OK
+        status.since_ms = state.quiet_since_ms
     return status

@@ -1,8 +1,18 @@
-"""Fires while a count or a statistic is above a threshold."""
+"""Fires while a count or a statistic is above a threshold.
+
+An incomplete window can fire a count, because more lines could only raise it. It cannot fire a
+percentile, and it resolves nothing. If a sender is 40 seconds behind, only the windows that ended
+40 seconds ago exceed the threshold. Its alert is held for as long as such late lines keep arriving.
+"""
 
 from collections.abc import Iterator, Sequence
 
-from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
+from millstream_server.alerts.decisions.condition import (
+    RuleCondition,
+    RuleValues,
+    WindowVerdict,
+    alert_for,
+)
 from millstream_server.alerts.decisions.state import Alert
 from millstream_server.search.standing.windows.model import Key, Window
 
@@ -10,14 +20,14 @@ from millstream_server.search.standing.windows.model import Key, Window
 _MONOTONIC = ("", "max", "distinct")
 
 
-class Threshold(Condition):
-    """See ``Condition``."""
+class ThresholdCondition(RuleCondition):
+    """Compares the value of each group with the rule's threshold."""
 
-    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
-        """See ``Condition``."""
+    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+        """Fire the groups above the threshold, and resolve the others in a complete window."""
         state = self._state
         numbers = (group.value for group in window.groups.values() if group.value is not None)
-        verdict = Verdict(value=max(numbers, default=None if state.rule.statistic else 0))
+        verdict = WindowVerdict(value=max(numbers, default=None if state.rule.statistic else 0))
         newest_ms: dict[Key, int] = {}
         for judged in (*earlier, window):
             for key in self._exceeding(judged):
@@ -38,7 +48,8 @@ class Threshold(Condition):
         return verdict
 
     def _exceeding(self, window: Window) -> Iterator[Key]:
-        state, rule = self._state, self._state.rule
+        state = self._state
+        rule = self._state.rule
         is_reliable = window.is_complete or rule.statistic.partition("(")[0] in _MONOTONIC
         if not is_reliable or window.end_ms <= state.floor_ms:
             return
@@ -50,13 +61,17 @@ class Threshold(Condition):
     def _hold(self, alert: Alert, exceeded_ms: int, end_ms: int) -> bool:
         """Keep an alert firing while late lines arrive, because the newest window of a delayed
         sender is always empty. Return True if the alert has changed."""
-        before, delay_ms = alert.late_ms, end_ms - exceeded_ms
+        before = alert.late_ms
+        delay_ms = end_ms - exceeded_ms
         alert.late_ms = exceeded_ms if delay_ms else 0
         alert.hold_ms = end_ms + min(delay_ms, self._state.rule.window_ms) if delay_ms else 0
         return alert.late_ms != before
 
     def _update(self, alert: Alert, window: Window, key: Key) -> None:
-        if (group := window.groups.get(key)) is not None:
-            alert.count, alert.value = group.count, group.value
+        group = window.groups.get(key)
+        if group is not None:
+            alert.count = group.count
+            alert.value = group.value
         else:
-            alert.count, alert.value = 0, None if self._state.rule.statistic else 0
+            alert.count = 0
+            alert.value = None if self._state.rule.statistic else 0

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
 from millstream_server.logs.line.fields import Field
 from millstream_server.runtime.text.quantities import counted
@@ -12,9 +12,10 @@ from millstream_server.search.language.groups import condition_for
 EXAMPLES_MAX = 5
 
 
-def summary(rule: Rule, alert: Alert, status: Status) -> str:
+def summary(rule: EvaluatedRule, alert: Alert, status: Status) -> str:
     """Return one sentence about a transition."""
-    is_firing, window = status == "firing", format_duration(rule.window_ms)
+    is_firing = status == "firing"
+    window = format_duration(rule.window_ms)
     lines = f"{counted(alert.count, 'line')} in {window}"
     if alert.role == "failure":
         if is_firing:
@@ -34,7 +35,7 @@ def summary(rule: Rule, alert: Alert, status: Status) -> str:
     return f"{value}, {'above' if is_firing else 'no longer above'} {_number(rule.above)}"
 
 
-def overflow_message(rule: Rule, alerts: Sequence[Alert]) -> str:
+def overflow_message(rule: EvaluatedRule, alerts: Sequence[Alert]) -> str:
     """Return the sentence for the alerts that are not notified separately."""
     if rule.kind == "new_pattern":
         return f"Also firing for {counted(len(alerts), 'more new pattern')}"
@@ -42,7 +43,7 @@ def overflow_message(rule: Rule, alerts: Sequence[Alert]) -> str:
     return f"Also firing for {counted(len(alerts), 'more group')}, such as {examples}"
 
 
-def group_of(rule: Rule, alert: Alert) -> dict[str, str]:
+def group_of(rule: EvaluatedRule, alert: Alert) -> dict[str, str]:
     """Return the labels that distinguish an alert from the other alerts of its rule."""
     if alert.role != "group":
         return {}
@@ -50,7 +51,7 @@ def group_of(rule: Rule, alert: Alert) -> dict[str, str]:
     return dict(zip(names, alert.labels, strict=True))
 
 
-def query_of(rule: Rule, alert: Alert) -> str:
+def query_of(rule: EvaluatedRule, alert: Alert) -> str:
     """Return the query for the lines of an alert's group."""
     terms = map(condition_for, map(Field, rule.group_by), alert.labels)
     return rule.narrowed(" ".join(terms))

@@ -1,4 +1,8 @@
-"""Delivers notifications in the background, with one task for each destination."""
+"""Delivers notifications in the background, with one task for each destination.
+
+A broker that freezes just before it writes a request can still send it later, with its original id.
+Receivers can recognize that duplicate, and ``refreshes`` repairs its effect on an Alertmanager.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -9,12 +13,16 @@ from random import Random
 import msgspec
 import structlog
 
-from millstream_server.alerts.delivery.failures import Failure
-from millstream_server.alerts.delivery.outbox import DeliveryStatus, Outbox, Outcome
+from millstream_server.alerts.delivery.failures import DeliveryFailure
+from millstream_server.alerts.delivery.outbox import (
+    DeliveryOutcome,
+    DeliveryStatus,
+    NotificationOutbox,
+)
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
-from millstream_server.alerts.delivery.refreshes import Refreshes
-from millstream_server.alerts.delivery.sender import Sender
+from millstream_server.alerts.delivery.refreshes import RefreshSchedule
+from millstream_server.alerts.delivery.sender import NotificationSender
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import Clock
 
@@ -24,20 +32,20 @@ _BACKOFF_MS = 1000, 30_000
 _POLL_S = 0.5
 
 
-class _Queue(msgspec.Struct):
-    outbox: Outbox
-    refreshes: Refreshes = msgspec.field(default_factory=Refreshes)
+class _DestinationQueue(msgspec.Struct):
+    outbox: NotificationOutbox
+    refreshes: RefreshSchedule = msgspec.field(default_factory=RefreshSchedule)
     has_work: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     logged_reason: str = ""
 
 
-class Dispatcher:
+class NotificationDispatcher:
     """The deliveries of one evaluator's term. Runs on the event loop."""
 
     def __init__(
         self,
         destination_of: Callable[[str], Destination | None],
-        on_outcome: Callable[[Outcome], None],
+        on_outcome: Callable[[DeliveryOutcome], None],
         clock: Clock,
         random: Random,
         ca_file: str = "",
@@ -50,13 +58,14 @@ class Dispatcher:
         self._on_outcome = on_outcome
         self._clock = clock
         self._random = random
-        self._sender = Sender(ca_file, is_leader)
-        self._queues: dict[str, _Queue] = {}
+        self._sender = NotificationSender(ca_file, is_leader)
+        self._queues: dict[str, _DestinationQueue] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
     def send(self, destination: str, notification: Notification) -> None:
         """Queue a notification, unless its id is already queued."""
-        queue, now_ms = self._queue_of(destination), self._clock.monotonic_ms()
+        queue = self._queue_of(destination)
+        now_ms = self._clock.monotonic_ms()
         if self._needs_refreshes(destination):
             queue.refreshes.note(notification, now_ms)
         self._report(queue.outbox.add(notification, now_ms))
@@ -78,8 +87,9 @@ class Dispatcher:
 
     def statuses(self) -> list[DeliveryStatus]:
         """Return the status of each destination that has been used."""
-        times = self._clock.monotonic_ms(), self._clock.wall_ms()
-        return [self._queues[name].outbox.status(*times) for name in sorted(self._queues)]
+        now_ms = self._clock.monotonic_ms()
+        wall_ms = self._clock.wall_ms()
+        return [self._queues[name].outbox.status(now_ms, wall_ms) for name in sorted(self._queues)]
 
     async def close(self) -> None:
         """Stop without further outcomes. The next evaluator sends the pending notifications."""
@@ -91,22 +101,26 @@ class Dispatcher:
         destination = self._destination_of(name)
         return destination is not None and DESTINATION_KINDS[destination.kind].needs_refreshes
 
-    def _queue_of(self, name: str) -> _Queue:
+    def _queue_of(self, name: str) -> _DestinationQueue:
         if name not in self._queues:
-            self._queues[name] = _Queue(Outbox(name, Backoff(*_BACKOFF_MS, self._random)))
+            self._queues[name] = _DestinationQueue(
+                NotificationOutbox(name, Backoff(*_BACKOFF_MS, self._random))
+            )
             self._tasks[name] = asyncio.create_task(self._serve(name), name="alert-delivery")
         return self._queues[name]
 
     async def _serve(self, name: str) -> None:
-        queue, previous = self._queues[name], None
+        queue = self._queues[name]
+        previous = None
         while (destination := self._destination_of(name)) is not None:
             if destination != previous:
                 previous = destination
                 queue.outbox.retry_now()
             queue.has_work.clear()
-            if not self._is_leader() or not (
+            has_sent = self._is_leader() and (
                 await self._send(destination, queue) or await self._refresh(destination, queue)
-            ):
+            )
+            if not has_sent:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_S):
                         await queue.has_work.wait()
@@ -114,7 +128,7 @@ class Dispatcher:
         now_ms = self._clock.monotonic_ms()
         self._report(queue.outbox.drop_all("the destination was deleted", now_ms))
 
-    async def _send(self, destination: Destination, queue: _Queue) -> bool:
+    async def _send(self, destination: Destination, queue: _DestinationQueue) -> bool:
         """Send the next notifications. Returns False if none is due."""
 
         async def attempt(batch: list[Notification]) -> None:
@@ -134,7 +148,7 @@ class Dispatcher:
             await asyncio.gather(*map(attempt, batches))
         return bool(due)
 
-    async def _refresh(self, destination: Destination, queue: _Queue) -> bool:
+    async def _refresh(self, destination: Destination, queue: _DestinationQueue) -> bool:
         """Send the next refreshes. Returns False if none is due."""
         now_ms = self._clock.monotonic_ms()
         kind = DESTINATION_KINDS[destination.kind]
@@ -150,8 +164,8 @@ class Dispatcher:
         return bool(due)
 
     async def _post(
-        self, destination: Destination, queue: _Queue, batch: list[Notification]
-    ) -> Failure | None:
+        self, destination: Destination, queue: _DestinationQueue, batch: list[Notification]
+    ) -> DeliveryFailure | None:
         failure = await self._sender.post(destination, batch, self._clock.wall_ms())
         reason = failure.reason if failure else ""
         if reason != queue.logged_reason:
@@ -162,7 +176,7 @@ class Dispatcher:
                 _log.info("alert delivery recovered", destination=destination.name)
         return failure
 
-    def _report(self, outcomes: list[Outcome]) -> None:
+    def _report(self, outcomes: list[DeliveryOutcome]) -> None:
         for outcome in outcomes:
             if outcome.error:
                 _log.error(

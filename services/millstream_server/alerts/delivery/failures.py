@@ -27,7 +27,7 @@ _HINTS = {
 }
 
 
-class Failure(msgspec.Struct, frozen=True):
+class DeliveryFailure(msgspec.Struct, frozen=True):
     """A failed attempt. The reason quotes neither the URL nor the response, which may echo it."""
 
     reason: str
@@ -36,7 +36,7 @@ class Failure(msgspec.Struct, frozen=True):
     retry_after_ms: int = 0
 
 
-def failure_of(status: int, retry_after: str, now_ms: int) -> Failure | None:
+def failure_of(status: int, retry_after: str, now_ms: int) -> DeliveryFailure | None:
     """Interpret a response's status and Retry-After header. Returns None for a success."""
     if 200 <= status < 300:
         return None
@@ -45,7 +45,9 @@ def failure_of(status: int, retry_after: str, now_ms: int) -> Failure | None:
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         pause_ms = max(pause_ms, 1000)
     pause_ms = min(max(pause_ms, 0), RETRY_AFTER_MS_MAX)
-    return Failure(f"the HTTP status is {status}{hint}", status in _REJECTIONS, int(pause_ms))
+    return DeliveryFailure(
+        f"the HTTP status is {status}{hint}", status in _REJECTIONS, int(pause_ms)
+    )
 
 
 def _retry_after_ms(header: str, now_ms: int) -> float:

@@ -9,7 +9,7 @@ from typing import Protocol
 
 import msgspec
 
-from millstream_server.alerts.delivery.failures import Failure
+from millstream_server.alerts.delivery.failures import DeliveryFailure
 from millstream_server.alerts.delivery.payloads.notification import Notification
 
 PENDING_MAX = 1000
@@ -21,7 +21,7 @@ DROP_REPORT_MS = 3_600_000
 HOLD_MS_MAX = 35_000
 
 
-class Pauses(Protocol):
+class RetryPauses(Protocol):
     """The pauses between retries."""
 
     def next_ms(self) -> float:
@@ -31,7 +31,7 @@ class Pauses(Protocol):
         """Start again with the shortest pause."""
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class DeliveryOutcome(msgspec.Struct, frozen=True):
     """The end of a delivery. With an error, the notification was dropped."""
 
     destination: str
@@ -53,12 +53,12 @@ class DeliveryStatus(msgspec.Struct, frozen=True, kw_only=True):
     failing_since_ms: int | None
 
 
-class _Problem(msgspec.Struct, frozen=True, order=True):
+class _DeliveryProblem(msgspec.Struct, frozen=True, order=True):
     since_ms: int
     reason: str
 
 
-class _Entry(msgspec.Struct):
+class _PendingNotification(msgspec.Struct):
     notification: Notification
     alert_id: str
     added_ms: int
@@ -66,26 +66,29 @@ class _Entry(msgspec.Struct):
     rejections: int = 0
     #: The number of this entry's last failure among all failures of the outbox, or 0.
     failure_number: int = 0
-    problem: _Problem | None = None
+    problem: _DeliveryProblem | None = None
 
 
-class Outbox:
-    """The pending notifications of a destination. Each of them ends in exactly one ``Outcome``."""
+class NotificationOutbox:
+    """The pending notifications of a destination. Each ends in exactly one ``DeliveryOutcome``."""
 
-    def __init__(self, destination: str, pauses: Pauses) -> None:
+    def __init__(self, destination: str, pauses: RetryPauses) -> None:
         self._destination = destination
         self._pauses = pauses
-        self._entries: dict[str, _Entry] = {}
-        self._retry_at_ms = self._throttled_until_ms = 0
-        self._delivered = self._failed_attempts = self._dropped = 0
+        self._entries: dict[str, _PendingNotification] = {}
+        self._retry_at_ms = 0
+        self._throttled_until_ms = 0
+        self._delivered = 0
+        self._failed_attempts = 0
+        self._dropped = 0
         # When each of the recent firings was delivered, by alert id.
         self._fired_ms: dict[str, int] = {}
-        self._last_drop: _Problem | None = None
-        self._refresh_problem: _Problem | None = None
+        self._last_drop: _DeliveryProblem | None = None
+        self._refresh_problem: _DeliveryProblem | None = None
 
-    def add(self, notification: Notification, now_ms: int) -> list[Outcome]:
+    def add(self, notification: Notification, now_ms: int) -> list[DeliveryOutcome]:
         """Queue a notification. A full outbox drops its oldest, so the latest states arrive."""
-        entry = _Entry(notification, notification.alert_id, now_ms)
+        entry = _PendingNotification(notification, notification.alert_id, now_ms)
         self._entries.setdefault(notification.id, entry)
         if len(self._entries) <= PENDING_MAX:
             return []
@@ -110,7 +113,7 @@ class Outbox:
         }
         if self.is_throttled(now_ms):
             return []
-        oldest: dict[str, _Entry] = {}
+        oldest: dict[str, _PendingNotification] = {}
         for entry in self._entries.values():
             oldest.setdefault(entry.alert_id, entry)
         ready = [entry for entry in oldest.values() if not entry.is_in_flight]
@@ -130,7 +133,9 @@ class Outbox:
             entry.is_in_flight = True
         return [_message_of(entry) for entry in taken]
 
-    def finish(self, notification_id: str, failure: Failure | None, now_ms: int) -> list[Outcome]:
+    def finish(
+        self, notification_id: str, failure: DeliveryFailure | None, now_ms: int
+    ) -> list[DeliveryOutcome]:
         """Record the result of an attempt."""
         entry = self._entries[notification_id]
         if failure is None:
@@ -140,7 +145,7 @@ class Outbox:
             self._delivered += 1
             self._retry_at_ms = 0
             self._pauses.reset()
-            return [Outcome(self._destination, entry.notification)]
+            return [DeliveryOutcome(self._destination, entry.notification)]
         # Attempts that fail together increase the pause only once.
         if now_ms >= self._retry_at_ms:
             self._retry_at_ms = now_ms + round(self._pauses.next_ms())
@@ -152,7 +157,7 @@ class Outbox:
             return [self._drop(entry, failure.reason, now_ms)]
         return []
 
-    def finish_refresh(self, failure: Failure | None, now_ms: int) -> None:
+    def finish_refresh(self, failure: DeliveryFailure | None, now_ms: int) -> None:
         """Record the result of refreshing an Alertmanager's alerts."""
         self._refresh_problem = (
             self._fail(self._refresh_problem, failure, now_ms) if failure else None
@@ -160,10 +165,11 @@ class Outbox:
 
     def retry_now(self) -> None:
         """End all pauses, because the destination was changed."""
-        self._retry_at_ms = self._throttled_until_ms = 0
+        self._retry_at_ms = 0
+        self._throttled_until_ms = 0
         self._pauses.reset()
 
-    def drop_all(self, reason: str, now_ms: int) -> list[Outcome]:
+    def drop_all(self, reason: str, now_ms: int) -> list[DeliveryOutcome]:
         """Drop the pending notifications."""
         return [self._drop(entry, reason, now_ms) for entry in list(self._entries.values())]
 
@@ -183,25 +189,28 @@ class Outbox:
             failing_since_ms=wall_ms - (now_ms - problem.since_ms) if problem else None,
         )
 
-    def _is_early(self, entry: _Entry, now_ms: int) -> bool:
-        sent, fired_ms = entry.notification, self._fired_ms.get(entry.alert_id)
+    def _is_early(self, entry: _PendingNotification, now_ms: int) -> bool:
+        sent = entry.notification
+        fired_ms = self._fired_ms.get(entry.alert_id)
         if sent.status == "firing" or fired_ms is None:
             return False
         return now_ms - fired_ms < sent.at_ms - sent.started_ms
 
-    def _fail(self, earlier: _Problem | None, failure: Failure, now_ms: int) -> _Problem:
+    def _fail(
+        self, earlier: _DeliveryProblem | None, failure: DeliveryFailure, now_ms: int
+    ) -> _DeliveryProblem:
         self._failed_attempts += 1
         self._throttled_until_ms = max(self._throttled_until_ms, now_ms + failure.retry_after_ms)
-        return _Problem(earlier.since_ms if earlier else now_ms, failure.reason)
+        return _DeliveryProblem(earlier.since_ms if earlier else now_ms, failure.reason)
 
-    def _drop(self, entry: _Entry, reason: str, now_ms: int) -> Outcome:
+    def _drop(self, entry: _PendingNotification, reason: str, now_ms: int) -> DeliveryOutcome:
         del self._entries[entry.notification.id]
         self._dropped += 1
-        self._last_drop = _Problem(now_ms, f"a notification was dropped: {reason}")
-        return Outcome(self._destination, entry.notification, reason)
+        self._last_drop = _DeliveryProblem(now_ms, f"a notification was dropped: {reason}")
+        return DeliveryOutcome(self._destination, entry.notification, reason)
 
 
-def _message_of(entry: _Entry) -> Notification:
+def _message_of(entry: _PendingNotification) -> Notification:
     """The last attempt after rejections omits the parts that a size limit or a content filter most
     likely objects to, so that a line cannot suppress its own alert."""
     if entry.rejections < REJECTIONS_MAX - 1:

@@ -16,7 +16,7 @@ RESOLVED_RETENTION_MS = 15 * 60_000
 _RESOLVED_MAX = 1000
 
 
-class Refreshes:
+class RefreshSchedule:
     """The refreshes for one Alertmanager. Times are monotonic."""
 
     def __init__(self) -> None:

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 
-from millstream_server.alerts.delivery.failures import Failure, failure_of
+from millstream_server.alerts.delivery.failures import DeliveryFailure, failure_of
 from millstream_server.alerts.delivery.payloads.kinds import DESTINATION_KINDS
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.runtime.network import http_client
@@ -14,7 +14,7 @@ from millstream_server.runtime.network import http_client
 _TIMEOUT_S = 10.0
 
 
-class Sender:
+class NotificationSender:
     """Posts to destinations. It trusts the system's CAs, and those in ``ca_file``."""
 
     def __init__(self, ca_file: str, may_send: Callable[[], bool] = lambda: True) -> None:
@@ -25,10 +25,10 @@ class Sender:
 
     async def post(
         self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
-    ) -> Failure | None:
+    ) -> DeliveryFailure | None:
         """Send one request. The destination's kind limits the number of notifications in it."""
         loop = asyncio.get_running_loop()
-        result: Future[Failure | None] = Future()
+        result: Future[DeliveryFailure | None] = Future()
 
         def may_send() -> bool:
             permission: Future[bool] = Future()
@@ -40,13 +40,13 @@ class Sender:
                 try:
                     result.set_result(self._post(destination, notifications, wall_ms, may_send))
                 except Exception as error:  # noqa: BLE001 - its message could contain the URL
-                    result.set_result(Failure(f"sending failed ({type(error).__name__})"))
+                    result.set_result(DeliveryFailure(f"sending failed ({type(error).__name__})"))
 
         try:
             # In a pool, dead destinations would delay the others, and the node's exit.
             threading.Thread(target=run, name="alert-delivery", daemon=True).start()
         except RuntimeError:
-            return Failure("the node cannot start a thread")
+            return DeliveryFailure("the node cannot start a thread")
         return await asyncio.wrap_future(result)
 
     async def send_test(self, destination: Destination, cluster: str, wall_ms: int) -> str:
@@ -70,9 +70,9 @@ class Sender:
         notifications: Sequence[Notification],
         wall_ms: int,
         may_send: Callable[[], bool],
-    ) -> Failure | None:
+    ) -> DeliveryFailure | None:
         if not destination.url:
-            return Failure(
+            return DeliveryFailure(
                 "backups omit its URL: enter it again with `millstream alert destination create`"
             )
         kind = DESTINATION_KINDS[destination.kind]
@@ -89,11 +89,12 @@ class Sender:
             )
         except http_client.RequestError as error:
             self._tls = None  # the next attempt reads renewed CAs
-            return Failure(str(error))
+            return DeliveryFailure(str(error))
         return failure_of(response.status, response.headers.get("Retry-After", ""), wall_ms)
 
     def _tls_context(self) -> ssl.SSLContext:
-        if (context := self._tls) is None:
+        context = self._tls
+        if context is None:
             context = http_client.tls_context()
             try:
                 if self._ca_file:

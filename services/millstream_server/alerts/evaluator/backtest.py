@@ -9,7 +9,7 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
-from millstream_server.alerts.decisions.rule import Rule, rule_of
+from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
@@ -23,7 +23,8 @@ _SLICE_S = 0.002
 _STEPS_PER_WINDOW = 60
 _FIRINGS_MAX = 1000
 _FIRST_LINE_SEARCHES_MAX = 5
-_RECENT_MS, _RECENT_STEP_MS = 900_000, 60_000
+_RECENT_MS = 900_000
+_RECENT_STEP_MS = 60_000
 
 
 async def backtest(
@@ -35,7 +36,8 @@ async def backtest(
     step_ms = _step_ms(rule, period)
     if rule.kind == "silence":
         start_ms = await _start_of_lines(context, rule, period, caller)
-        rule, period = replace(rule, updated_ms=start_ms), range(start_ms, period.stop, period.step)
+        rule = replace(rule, updated_ms=start_ms)
+        period = range(start_ms, period.stop, period.step)
     machine = RuleMachine(initial_state(rule), period.step, past_step_ms=step_ms)
     # The last window includes the newest lines, but the future must not look like silence.
     last_ms = period.stop - period.stop % step_ms
@@ -46,7 +48,7 @@ async def backtest(
     response = pb.TestAlertRuleResponse(
         since_ms=period.start, until_ms=period.stop, step_ms=step_ms
     )
-    report = _Report(machine, response)
+    report = _BacktestReport(machine, response)
     loop = asyncio.get_running_loop()
     pause_s = loop.time() + _SLICE_S
     for _ in machine.advance(series, last_ms):
@@ -73,7 +75,9 @@ async def likely_mistakes(
     return list(filter(series.shows_mistake, about_query))
 
 
-async def _start_of_lines(context: SearchContext, rule: Rule, period: range, caller: Caller) -> int:
+async def _start_of_lines(
+    context: SearchContext, rule: EvaluatedRule, period: range, caller: Caller
+) -> int:
     """Return the time of the first line of the rule's topics, because the time before it is no
     silence. Return the period's start unless that line is known to lie within the period."""
     first_ms = period.stop
@@ -88,14 +92,16 @@ async def _start_of_lines(context: SearchContext, rule: Rule, period: range, cal
         if not hits:
             is_known = first_ms < period.stop and not responses[-1].progress.failures
             return first_ms if is_known else period.start
-        if (first_ms := hits[0].record.timestamp_ms) <= period.start:
+        first_ms = hits[0].record.timestamp_ms
+        if first_ms <= period.start:
             break
     return period.start
 
 
-def _step_ms(rule: Rule, period: range) -> int:
+def _step_ms(rule: EvaluatedRule, period: range) -> int:
     """Return a multiple of the live step, at which the windows still overlap."""
-    live_ms, length_ms = rule.step_ms(period.step), period.stop - period.start
+    live_ms = rule.step_ms(period.step)
+    length_ms = period.stop - period.start
     wanted_ms = max(rule.window_ms // _STEPS_PER_WINDOW, length_ms // _USUAL_WINDOWS)
     step_ms = max(1, min(wanted_ms, rule.window_ms // 2) // live_ms) * live_ms
     if length_ms > step_ms * _WINDOWS_MAX:
@@ -107,7 +113,7 @@ def _step_ms(rule: Rule, period: range) -> int:
     return step_ms
 
 
-class _Report:
+class _BacktestReport:
     """Collects the transitions of a machine in a response."""
 
     def __init__(self, machine: RuleMachine, response: pb.TestAlertRuleResponse) -> None:
@@ -117,14 +123,17 @@ class _Report:
         self.gaps: dict[str, str] = {}
 
     def update(self) -> None:
-        machine, response = self._machine, self._response
+        machine = self._machine
+        response = self._response
         machine.events.clear()
         self.gaps.update(machine.window_gaps)
-        alerts, now_ms = machine.state.alerts, min(machine.state.evaluated_ms, response.until_ms)
+        alerts = machine.state.alerts
+        now_ms = min(machine.state.evaluated_ms, response.until_ms)
         for key in self._open.keys() - alerts.keys():
             self._open.pop(key).until_ms = now_ms
         for key, alert in alerts.items():
-            if (firing := self._open.get(key)) is None:
+            firing = self._open.get(key)
+            if firing is None:
                 firing = self._open[key] = pb.AlertFiring()
                 response.firings_total += 1
                 if len(response.firings) < _FIRINGS_MAX:

@@ -54,7 +54,8 @@ class AlertContext(Struct, frozen=True, kw_only=True):
 
     def leader_of(self, topic_name: str) -> int:
         """Return the node id of an internal topic's leader. Raises ServiceError."""
-        if (topic := self.cluster.image.topic(topic_name)) is None or not topic.internal:
+        topic = self.cluster.image.topic(topic_name)
+        if topic is None or not topic.internal:
             raise ServiceError(Reason.UNKNOWN_TOPIC, f"{topic_name} does not exist yet")
         return self.search.routing.leader(topic, 0)
 

@@ -13,7 +13,7 @@ from millstream_server.alerts.decisions.erased_groups import (
     UnknownGroups,
 )
 from millstream_server.alerts.decisions.rule import rule_of
-from millstream_server.alerts.decisions.state import Event, RuleState
+from millstream_server.alerts.decisions.state import RuleState, TransitionEvent
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes, note_record
 from millstream_server.alerts.storage.history_lines import event_in
@@ -104,13 +104,14 @@ async def _history_runs(
 async def _count_in_state(context: AlertContext, groups: ErasedGroups) -> int:
     """Count the rules and events with erased groups, including those in superseded records.
     ``groups`` judges every group on the way."""
-    log, keys = context.state_log, set()
+    log = context.state_log
+    keys = set()
     async for records in log.read(log.offsets()):
         for record in records:
             if not record.value:
                 continue
             if record.key.startswith(EVENT):
-                event = decode(record.value, Event)
+                event = decode(record.value, TransitionEvent)
                 if groups.has_alert(event.rule, event.alert):
                     keys.add(record.key)
             elif record.key.startswith(RULE) and groups.remove_from(

@@ -14,7 +14,7 @@ from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
 from millstream.v1 import alert_service_pb2 as alert_pb
-from millstream_metadata.catalog import Destination
+from millstream_metadata.catalog import StoredDestination
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
@@ -26,7 +26,7 @@ from millstream_server.alerts.evaluator.metrics import (
     delivery_metrics,
     rule_metrics,
 )
-from millstream_server.alerts.evaluator.overview import Overview
+from millstream_server.alerts.evaluator.overview import AlertOverview
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
@@ -34,8 +34,8 @@ from millstream_server.runtime.rpc.rows import Row, Service
 
 if TYPE_CHECKING:
     from millstream_server.alerts.decisions.erased_groups import ErasedGroups
-    from millstream_server.alerts.evaluator.history import History
-    from millstream_server.alerts.evaluator.term import Term
+    from millstream_server.alerts.evaluator.history import AlertHistory
+    from millstream_server.alerts.evaluator.term import EvaluatorTerm
 
 _log = structlog.get_logger()
 # A caller waits this long for a new evaluator to load its state.
@@ -52,7 +52,7 @@ class Evaluation(Collector):
         self._context = context
         self._started_ms = context.clock.wall_ms()
         self._epoch: int | None = None
-        self._term: Term | None = None
+        self._term: EvaluatorTerm | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._backtests = asyncio.Semaphore(_BACKTESTS_MAX)
         self._erased: ErasedGroups | None = None
@@ -60,7 +60,8 @@ class Evaluation(Collector):
 
     def image_changed(self, delta: Delta) -> None:
         """Begin or end a term if the leadership has changed."""
-        if (epoch := self._context.own_epoch()) != self._epoch:
+        epoch = self._context.own_epoch()
+        if epoch != self._epoch:
             self._epoch = epoch
             self._restart()
         elif self._term is not None and delta.catalog_changed:
@@ -75,7 +76,8 @@ class Evaluation(Collector):
 
     def _restart(self) -> None:
         self._resign()
-        if (epoch := self._epoch) is not None:
+        epoch = self._epoch
+        if epoch is not None:
             task = asyncio.create_task(self._lead(epoch), name="alert-term", context=Context())
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
@@ -87,10 +89,10 @@ class Evaluation(Collector):
                 task.cancel()
 
     async def _lead(self, epoch: int) -> None:
-        from millstream_server.alerts.evaluator.term import Term
+        from millstream_server.alerts.evaluator.term import EvaluatorTerm
 
         while True:
-            self._term = term = Term(self._context, epoch, self._started_ms, self._erased)
+            self._term = term = EvaluatorTerm(self._context, epoch, self._started_ms, self._erased)
             try:
                 await term.run()
             except Exception:  # noqa: BLE001 - alerting must outlive a bug
@@ -102,20 +104,21 @@ class Evaluation(Collector):
 
     # The public API
 
-    async def overview(self) -> Overview:
+    async def overview(self) -> AlertOverview:
         """Return the state of alerting, or the reason why it is unknown."""
-        rules, problem = self._context.cluster.image.catalog.rules, ""
+        rules = self._context.cluster.image.catalog.rules
+        problem = ""
         if rules:
             problem = f"the leader of {ALERT_STATE_TOPIC} did not respond in time"
             with suppress(TimeoutError):
                 async with asyncio.timeout(_PATIENCE_S):
                     while True:
                         try:
-                            return Overview(rules, await self._ask_evaluator())
+                            return AlertOverview(rules, await self._ask_evaluator())
                         except ServiceError as error:
                             problem = error.message
                         await asyncio.sleep(_POLL_S)
-        return Overview(rules, pb.GetEvaluationResponse(), problem)
+        return AlertOverview(rules, pb.GetEvaluationResponse(), problem)
 
     async def statuses(self) -> dict[str, alert_pb.AlertStatus]:
         """Return the status of each rule of the image, by its name."""
@@ -148,13 +151,13 @@ class Evaluation(Collector):
             return []
         return await self._history().newest(is_visible, since_ms, limit)
 
-    async def send_test(self, destination: Destination) -> str:
+    async def send_test(self, destination: StoredDestination) -> str:
         """Send a test notification. Return why that failed, or an empty string."""
-        from millstream_server.alerts.delivery.sender import Sender
+        from millstream_server.alerts.delivery.sender import NotificationSender
         from millstream_server.alerts.evaluator.notifications import destination_of
 
         context = self._context
-        return await Sender(context.config.ca_file).send_test(
+        return await NotificationSender(context.config.ca_file).send_test(
             destination_of(destination), context.identity.cluster_id, context.clock.wall_ms()
         )
 
@@ -166,7 +169,7 @@ class Evaluation(Collector):
         method = context.stub(context.cluster.image, leader_id).GetEvaluation
         return await forward(method, pb.GetEvaluationRequest(), None, _PATIENCE_S)
 
-    def _own_term(self) -> "Term":
+    def _own_term(self) -> "EvaluatorTerm":
         if self._term is None:
             state = "is not the evaluator" if self._epoch is None else "is starting its evaluator"
             raise ServiceError(
@@ -174,10 +177,10 @@ class Evaluation(Collector):
             )
         return self._term
 
-    def _history(self) -> "History":
-        from millstream_server.alerts.evaluator.history import History
+    def _history(self) -> "AlertHistory":
+        from millstream_server.alerts.evaluator.history import AlertHistory
 
-        return History(self._context)
+        return AlertHistory(self._context)
 
     # The calls of other brokers
 
@@ -222,7 +225,8 @@ class Evaluation(Collector):
             try:
                 while True:
                     await asyncio.sleep(_POLL_S)
-                    if (offset := self._own_term().obsolete_end) is not None:
+                    offset = self._own_term().obsolete_end
+                    if offset is not None:
                         return offset
             finally:
                 self._erased = None
@@ -238,7 +242,7 @@ class Evaluation(Collector):
         catalog = self._context.cluster.image.catalog
         try:
             term = self._own_term()
-            statuses = Overview(catalog.rules, term.describe()).statuses()
+            statuses = AlertOverview(catalog.rules, term.describe()).statuses()
         except ServiceError:
             yield from broker_metrics(len(catalog.rules), is_evaluating=False)
             yield from (*rule_metrics((), 0), *delivery_metrics((), ()))

@@ -18,7 +18,7 @@ _TIMEOUT_S = 10.0
 _Response = TypeVar("_Response")
 
 
-class History:
+class AlertHistory:
     """The methods raise ServiceError."""
 
     def __init__(self, context: AlertContext) -> None:
@@ -39,7 +39,8 @@ class History:
             if not page.lines:
                 break
             for line in reversed(page.lines):
-                if (event := event_in(line)).time_ms >= since_ms and is_visible(event):
+                event = event_in(line)
+                if event.time_ms >= since_ms and is_visible(event):
                     events[line] = event
             request.end_offset = page.start_offset
             await asyncio.sleep(0)
@@ -58,7 +59,8 @@ class History:
         if request.HasField("end_offset"):
             offsets = range(offsets.start, min(offsets.stop, request.end_offset))
         while True:
-            offsets, page = offsets[:-PAGE_LINES], offsets[-PAGE_LINES:]
+            page = offsets[-PAGE_LINES:]
+            offsets = offsets[:-PAGE_LINES]
             records = [record async for portion in log.read(page) for record in portion]
             if records or not offsets:  # An erasure may have emptied the page.
                 break

@@ -4,30 +4,35 @@ from collections.abc import Sequence
 
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_metadata import catalog
-from millstream_server.alerts.decisions.state import Event
+from millstream_server.alerts.decisions.state import TransitionEvent
 from millstream_server.alerts.decisions.status import Signatures, firing_of
 from millstream_server.alerts.decisions.wording import group_of
 from millstream_server.alerts.delivery.payloads.links import rule_link, search_link
 from millstream_server.alerts.delivery.payloads.notification import (
     Destination,
     Notification,
-    Sample,
+    NotificationSample,
 )
 
 _SAMPLE_LENGTH_MAX = 4000
 
 
-def destination_of(stored: catalog.Destination) -> Destination:
+def destination_of(stored: catalog.StoredDestination) -> Destination:
     """Convert a destination of the metadata."""
     kind = catalog.destination_kind_name(stored.kind)
     return Destination(name=stored.name, kind=kind, url=stored.url)
 
 
 def notification_of(
-    event: Event, hits: Sequence[SearchHit], signatures: Signatures, cluster: str, console_url: str
+    event: TransitionEvent,
+    hits: Sequence[SearchHit],
+    signatures: Signatures,
+    cluster: str,
+    console_url: str,
 ) -> Notification:
     """Return the notification, with ``hits`` as its sample lines."""
-    rule, alert = event.rule, event.alert
+    rule = event.rule
+    alert = event.alert
     if alert.role == "group":
         # The link of a silence shows the last lines before it.
         since_ms = (alert.last_line_ms or alert.since_ms) - rule.window_ms
@@ -58,15 +63,16 @@ def notification_of(
     )
 
 
-def _sample_of(hit: SearchHit) -> Sample:
-    record, line = hit.record, hit.line
+def _sample_of(hit: SearchHit) -> NotificationSample:
+    record = hit.record
+    line = hit.line
     if line.structured and line.message:
         exception = ": ".join(filter(None, (line.exception_type, line.exception_message)))
         others = line.other_json if line.other_json != "{}" else ""
         text = " ".join(filter(None, (line.level, line.service, line.message, exception, others)))
     else:
         text = record.value_text or record.value.decode(errors="replace")
-    return Sample(
+    return NotificationSample(
         topic=hit.topic,
         partition=record.partition,
         offset=record.offset,

@@ -12,7 +12,7 @@ from millstream_server.runtime.text.quantities import counted
 _NAMED_MAX = 3
 
 
-class Overview(NamedTuple):
+class AlertOverview(NamedTuple):
     """The state of alerting in the cluster."""
 
     rules: Mapping[str, AlertRuleRecord]

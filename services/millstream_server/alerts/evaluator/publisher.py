@@ -8,17 +8,17 @@ import structlog
 from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.alerts.decisions.state import Event
-from millstream_server.alerts.delivery.dispatcher import Dispatcher
-from millstream_server.alerts.delivery.outbox import Outcome
+from millstream_server.alerts.decisions.state import TransitionEvent
+from millstream_server.alerts.delivery.dispatcher import NotificationDispatcher
+from millstream_server.alerts.delivery.outbox import DeliveryOutcome
 from millstream_server.alerts.delivery.payloads.links import rule_link
 from millstream_server.alerts.delivery.payloads.notification import Destination, Notification
 from millstream_server.alerts.evaluator.context import AlertContext
-from millstream_server.alerts.evaluator.history import PAGE_LINES, History
+from millstream_server.alerts.evaluator.history import PAGE_LINES, AlertHistory
 from millstream_server.alerts.evaluator.notifications import destination_of, notification_of
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.storage.history_lines import history_line
-from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.search.standing.service import StandingQueries
 
 _log = structlog.get_logger()
@@ -30,13 +30,13 @@ _RETRY_S = 0.5
 _EVALUATOR = "millstream:evaluator"
 
 
-class Publisher:
+class EventPublisher:
     """Records its progress in the ledger, and then calls ``on_progress``."""
 
     def __init__(
         self,
         context: AlertContext,
-        ledger: Ledger,
+        ledger: AlertLedger,
         queries: StandingQueries,
         runners: Mapping[str, RuleRunner],
         is_leader: Callable[[], bool],
@@ -47,7 +47,7 @@ class Publisher:
         self._queries = queries
         self._runners = runners
         self._on_progress = on_progress
-        self.dispatcher = Dispatcher(
+        self.dispatcher = NotificationDispatcher(
             self._destination,
             self._note_outcome,
             context.clock,
@@ -60,14 +60,14 @@ class Publisher:
         self._unsent: list[int] = []
         self._unrecorded: asyncio.Queue[int] = asyncio.Queue()
         self._has_news = asyncio.Event()
-        self._firing: Sequence[Event] = ()
+        self._firing: Sequence[TransitionEvent] = ()
         # By id, so that a refresh has the same samples as the firing.
         self._notifications: dict[str, Notification] = {}
         self._numbers: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
         self._reads = asyncio.Semaphore(_CONCURRENT_READS_MAX)
         self._stall: tuple[Notification, list[str]] | None = None
 
-    def release(self, numbers: Sequence[int], firing: Sequence[Event]) -> None:
+    def release(self, numbers: Sequence[int], firing: Sequence[TransitionEvent]) -> None:
         """Publish committed events. ``firing`` has all announced alerts as of their commit."""
         for number in numbers:
             if self._ledger.events[number].destinations:
@@ -82,7 +82,9 @@ class Publisher:
         while True:
             await self._has_news.wait()
             self._has_news.clear()
-            numbers, firing, self._unsent = self._unsent, self._firing, []
+            numbers = self._unsent
+            firing = self._firing
+            self._unsent = []
             events = [self._ledger.events[number] for number in numbers]
             known = self._notifications
             new = {event.id: event for event in firing if event.id not in known}
@@ -101,7 +103,8 @@ class Publisher:
 
     async def record(self) -> None:
         """Append the released events to the history, until cancelled."""
-        history, queue = History(self._context), self._unrecorded
+        history = AlertHistory(self._context)
+        queue = self._unrecorded
         while True:
             numbers = [await queue.get()]
             numbers += [queue.get_nowait() for _ in range(min(queue.qsize(), PAGE_LINES - 1))]
@@ -124,7 +127,8 @@ class Publisher:
         """Notify each destination once that no rule is evaluated. This cannot be stored first."""
         if self._stall is not None:
             return
-        context, now_ms = self._context, self._context.clock.wall_ms()
+        context = self._context
+        now_ms = self._context.clock.wall_ms()
         records = context.cluster.image.catalog.rules.values()
         unmuted = (record.rule for record in records if record.muted_until_ms <= now_ms)
         names = sorted({name for rule in unmuted for name in rule.destinations})
@@ -147,7 +151,8 @@ class Publisher:
         """Resolve the notification of ``report_stall``, if there is one."""
         if self._stall is None:
             return
-        (firing, names), self._stall = self._stall, None
+        firing, names = self._stall
+        self._stall = None
         resolution = replace(
             firing,
             id=self._context.random.randbytes(16).hex(),
@@ -158,8 +163,9 @@ class Publisher:
         for name in names:
             self.dispatcher.send(name, resolution)
 
-    async def _build(self, event: Event, deadline_s: float) -> Notification:
-        context, runner = self._context, self._runners.get(event.rule.rule_id)
+    async def _build(self, event: TransitionEvent, deadline_s: float) -> Notification:
+        context = self._context
+        runner = self._runners.get(event.rule.rule_id)
         readable = runner.readable if runner and event.status == "firing" else ()
         lines = [line for line in event.alert.samples if line.topic in readable]
         async with self._reads:
@@ -173,7 +179,7 @@ class Publisher:
         stored = self._context.cluster.image.catalog.destinations.get(name)
         return None if stored is None else destination_of(stored)
 
-    def _note_outcome(self, outcome: Outcome) -> None:
+    def _note_outcome(self, outcome: DeliveryOutcome) -> None:
         for number in self._numbers.pop((outcome.destination, outcome.notification.id), ()):
             self._ledger.note_delivery(number, outcome.destination)
         self._on_progress()

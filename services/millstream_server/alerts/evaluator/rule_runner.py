@@ -65,7 +65,9 @@ class RuleRunner:
             self._series = self._register(now_ms)
         except ServiceError as error:
             self._queries.remove(self.machine.state.rule.rule_id)
-            self._series, self._image, self.readable = None, None, set()
+            self._series = None
+            self._image = None
+            self.readable = set()
             self.machine.skip(Gap("denied", error.message), now_ms)
             return
         if not is_held:
@@ -77,7 +79,9 @@ class RuleRunner:
             self._task.cancel()
 
     def _register(self, now_ms: int) -> Series:
-        context, rule, image = self._context, self.machine.state.rule, self._context.cluster.image
+        context = self._context
+        rule = self.machine.state.rule
+        image = self._context.cluster.image
         caller = owner_caller(image.catalog.rules[rule.name].owner, context.authorizer, now_ms)
         if image is not self._image:
             topics = Scope(rule.topics, context.search.log_topics, caller.access).topics(image)
@@ -105,7 +109,8 @@ class RuleRunner:
 
     def _prefer_if_due(self, series: Series, now_ms: int) -> None:
         """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
-        state, rule = self.machine.state, self.machine.state.rule
+        state = self.machine.state
+        rule = self.machine.state.rule
         groups = series.window(now_ms - now_ms % self.machine.step_ms).groups.values()
         is_above = any(group.value is not None and group.value > rule.above for group in groups)
         if is_above or state.alerts or rule.kind != "threshold":
@@ -115,7 +120,8 @@ class RuleRunner:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"
 
     async def _decide(self, series: Series, now_ms: int) -> None:
-        machine, rule = self.machine, self.machine.state.rule
+        machine = self.machine
+        rule = self.machine.state.rule
         machine.note_rejection(series.rejection, now_ms)
         try:
             for _ in machine.advance(series, now_ms):

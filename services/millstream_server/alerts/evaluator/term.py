@@ -1,4 +1,10 @@
-"""A broker's work as the evaluator, during one leader epoch of ``__alert_state``."""
+"""A broker's work as the evaluator, during one leader epoch of ``__alert_state``.
+
+A term first loads the stored state. Each tick then lets the rules judge their new windows. If a
+rule fires, one task appends its state and its event with the term's leader epoch, and releases the
+event to the publisher after the commit. A deposed evaluator cannot commit, so it never notifies of
+a transition that its successor does not know.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,16 +17,16 @@ from millstream_metadata.image import ALERT_STATE_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
 from millstream_server.alerts.decisions.erased_groups import ErasedGroups
-from millstream_server.alerts.decisions.rule import Rule, rule_of
+from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import DOUBTFUL
 from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
 from millstream_server.alerts.evaluator.context import AlertContext
-from millstream_server.alerts.evaluator.publisher import Publisher
+from millstream_server.alerts.evaluator.publisher import EventPublisher
 from millstream_server.alerts.evaluator.rule_runner import RuleRunner
 from millstream_server.alerts.owners import owner_caller
-from millstream_server.alerts.permissions import Permissions
+from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes
-from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.alerts.storage.records import FENCE
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.standing.service import StandingQueries
@@ -36,10 +42,11 @@ _FROZEN_MS = 3_000
 # After a failover, producers need a moment to send their buffered lines, so silence must wait.
 _RESEND_MS = 2_000
 # The limits on the groups that are listed for one rule, and for all rules.
-_LISTED_MAX, _ALL_LISTED_MAX = 100, 1000
+_LISTED_MAX = 100
+_ALL_LISTED_MAX = 1000
 
 
-class Term:
+class EvaluatorTerm:
     """Loads the state, and then evaluates, stores and publishes until it is cancelled."""
 
     def __init__(
@@ -58,11 +65,12 @@ class Term:
         self._clock = context.clock
         self._epoch = leader_epoch
         self._up_since_ms = up_since_ms
-        self._ledger = Ledger(context.config.interval_ms)
+        self._ledger = AlertLedger(context.config.interval_ms)
         self._queries = StandingQueries(context.search)
         self._runners: dict[str, RuleRunner] = {}
-        self._has_changes, self._has_new_rules = asyncio.Event(), asyncio.Event()
-        self.publisher = Publisher(
+        self._has_changes = asyncio.Event()
+        self._has_new_rules = asyncio.Event()
+        self.publisher = EventPublisher(
             context,
             self._ledger,
             self._queries,
@@ -72,7 +80,8 @@ class Term:
         )
         self._is_loaded = False
         self._storage_problem = ""
-        self._oldest_end_ms = self._silence_from_ms = 0
+        self._oldest_end_ms = 0
+        self._silence_from_ms = 0
 
     async def run(self) -> None:
         """Serve the term."""
@@ -112,7 +121,8 @@ class Term:
             failed = (f"{name}: {errors[name]}" for name in rule.destinations if name in errors)
             status.delivery_error = "; ".join(failed)
             evaluated = response.rules[rule_id]
-            evaluated.updated_ms, evaluated.is_doubtful = rule.updated_ms, status.error == DOUBTFUL
+            evaluated.updated_ms = rule.updated_ms
+            evaluated.is_doubtful = status.error == DOUBTFUL
             evaluated.status.CopyFrom(status)
         return response
 
@@ -147,7 +157,8 @@ class Term:
             begun_ids = {erasure.erasure_id for erasure in erasures}
             for note in notes.carried_over(begun_ids, self._erased.erased, self._clock.wall_ms()):
                 await log.append([note], self._epoch)
-            self._erased, self.obsolete_end = None, offsets.stop
+            self._erased = None
+            self.obsolete_end = offsets.stop
         self.publisher.release(sorted(self._ledger.events), ())
         self._is_loaded = True
         if self._ledger.machines:
@@ -182,11 +193,13 @@ class Term:
         with suppress(TimeoutError):
             async with asyncio.timeout((due_ms - last_ms + 1) / 1000):
                 await self._has_new_rules.wait()
-        if (now_ms := self._clock.wall_ms()) > due_ms + _FROZEN_MS:
+        now_ms = self._clock.wall_ms()
+        if now_ms > due_ms + _FROZEN_MS:
             self._up_since_ms = now_ms
 
     def _follow_rules(self, now_ms: int) -> None:
-        ledger, records = self._ledger, self._context.cluster.image.catalog.rules
+        ledger = self._ledger
+        records = self._context.cluster.image.catalog.rules
         for rule_id in ledger.follow(map(rule_of, records.values()), now_ms, self._owner_reads_all):
             self._has_changes.set()
             if runner := self._runners.pop(rule_id, None):
@@ -199,14 +212,16 @@ class Term:
                     self._context, self._queries, machine, self._has_changes.set
                 )
 
-    def _owner_reads_all(self, rule: Rule) -> bool:
-        context, image = self._context, self._context.cluster.image
-        owner, authorizer = image.catalog.rules[rule.name].owner, context.authorizer
+    def _owner_reads_all(self, rule: EvaluatedRule) -> bool:
+        context = self._context
+        image = self._context.cluster.image
+        owner = image.catalog.rules[rule.name].owner
+        authorizer = context.authorizer
         try:
             caller = owner_caller(owner, authorizer, self._clock.wall_ms())
         except ServiceError:
             return False
-        permissions = Permissions(caller, authorizer.index, context.search.log_topics, image)
+        permissions = CatalogPermissions(caller, authorizer.index, context.search.log_topics, image)
         return permissions.may_read_all(rule.topics)
 
     async def _store(self) -> None:
@@ -223,7 +238,8 @@ class Term:
 
     async def _persist(self, operation: Callable[[], Awaitable[None]]) -> None:
         """Retry an operation on the state topic until it succeeds."""
-        started_ms, has_logged = self._clock.monotonic_ms(), False
+        started_ms = self._clock.monotonic_ms()
+        has_logged = False
         while True:
             try:
                 await operation()

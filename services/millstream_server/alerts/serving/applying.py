@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from copy import deepcopy
 
 from millstream.v1 import alert_service_pb2 as pb
-from millstream_metadata.catalog import Destination, destination_kind_name
+from millstream_metadata.catalog import StoredDestination, destination_kind_name
 from millstream_metadata.image import Image
 from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
@@ -52,7 +52,8 @@ class ApplyPlan:
 
     async def fill(self, change: ChangeCatalog) -> pb.ApplyAlertsResponse:
         """Fill in the change, and return the response. Raises ServiceError."""
-        request, response = self._request, pb.ApplyAlertsResponse()
+        request = self._request
+        response = pb.ApplyAlertsResponse()
         _check_request(request)
         attached = []
         for destination in request.destinations:
@@ -84,7 +85,7 @@ class ApplyPlan:
         old = self._destinations.get(name)
         if old and old.url and requested.name and self._request.create_only:
             raise ServiceError(Reason.RESOURCE_ALREADY_EXISTS, "it already exists")
-        new = Destination(name, requested.kind, requested.url or (old.url if old else ""))
+        new = StoredDestination(name, requested.kind, requested.url or (old.url if old else ""))
         if not new.url and new != old:
             raise invalid("a new destination needs a URL")
         if new == old:
@@ -131,7 +132,9 @@ class ApplyPlan:
         return pb.AlertChange(name=rule.name, action=action, warnings=self._warnings(new))
 
     def _replacement(self, old: AlertRuleRecord, rule: pb.AlertRule) -> AlertRuleRecord:
-        request, permissions, owner = self._request, self._permissions, self._owner
+        request = self._request
+        permissions = self._permissions
+        owner = self._owner
         if request.create_only:
             raise ServiceError(Reason.RESOURCE_ALREADY_EXISTS, "it already exists")
         permissions.check_change("it", principal_text(old.owner.user), old.rule.topics)
@@ -155,7 +158,8 @@ class ApplyPlan:
         return new
 
     def _warnings(self, record: AlertRuleRecord) -> Iterator[str]:
-        rule, owner = record.rule, principal_text(record.owner.user)
+        rule = record.rule
+        owner = principal_text(record.owner.user)
         yield from (hint.text for hint in check_query(rule.query))
         takes_over = self._request.prune or record != self._image.catalog.rules.get(rule.name)
         if takes_over and record.source and self._request.source not in ("", record.source):

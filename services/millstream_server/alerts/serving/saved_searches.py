@@ -4,7 +4,7 @@ from millstream.v1 import saved_search_service_pb2 as pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.permissions import Permissions
+from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import check_search
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
@@ -24,7 +24,8 @@ class SavedSearchServicer:
 
     async def save(self, request: pb.SaveSearchRequest, caller: Caller) -> pb.SaveSearchResponse:
         """Create or replace a search."""
-        name, now_ms = request.search.name, self._clock.wall_ms()
+        name = request.search.name
+        now_ms = self._clock.wall_ms()
         check_search(request.search, now_ms)
 
         async def plan(image: Image, change: ChangeCatalog) -> pb.SaveSearchResponse:
@@ -39,7 +40,8 @@ class SavedSearchServicer:
             new = change.searches.add()
             new.CopyFrom(request.search)
             new.owner = old.owner if old else permissions.principal
-            new.updated_ms, new.editable = now_ms, False
+            new.updated_ms = now_ms
+            new.editable = False
             return pb.SaveSearchResponse()
 
         return await self._store.change(plan, caller)
@@ -67,14 +69,15 @@ class SavedSearchServicer:
     ) -> pb.ListSavedSearchesResponse:
         """Return the visible searches."""
         searches = (await self._store.newest_image()).catalog.searches
-        permissions, response = self._store.permissions(caller), pb.ListSavedSearchesResponse()
+        permissions = self._store.permissions(caller)
+        response = pb.ListSavedSearchesResponse()
         for _, search in sorted(searches.items()):
             if self._is_visible(search, permissions):
                 response.searches.append(search)
                 response.searches[-1].editable = permissions.may_change(search.owner, search.topics)
         return response
 
-    def _is_visible(self, search: pb.SavedSearch, permissions: Permissions) -> bool:
+    def _is_visible(self, search: pb.SavedSearch, permissions: CatalogPermissions) -> bool:
         is_super_user = self._store.authorizer.is_super_user(search.owner)
         return permissions.may_see_search(search.owner, search.topics, is_super_user=is_super_user)
 

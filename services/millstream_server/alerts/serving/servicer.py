@@ -6,13 +6,13 @@ from contextlib import suppress
 from typing import Any
 
 from millstream.v1 import alert_service_pb2 as pb
-from millstream_metadata.catalog import Destination
+from millstream_metadata.catalog import StoredDestination
 from millstream_metadata.image import Image
 from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
 from millstream_server.alerts.evaluator.evaluation import Evaluation
-from millstream_server.alerts.permissions import Permissions
+from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import (
     DAY_MS,
@@ -97,7 +97,8 @@ class AlertServicer:
             record = change.rules.add()
             record.CopyFrom(_editable_rule(image, request.name, self._store.permissions(caller)))
             until_ms = request.duration_ms and self._clock.wall_ms() + request.duration_ms
-            record.muted_until_ms, record.mute_reason = until_ms, request.reason
+            record.muted_until_ms = until_ms
+            record.mute_reason = request.reason
             return pb.MuteAlertRuleResponse(muted_until_ms=until_ms)
 
         return await self._store.change(plan, caller)
@@ -108,10 +109,12 @@ class AlertServicer:
         """Return the visible rules with their states."""
         before = (await self._store.newest_image()).catalog.rules
         statuses = await self._evaluation.statuses()
-        image, permissions = self._store.authorizer.plane.image, self._store.permissions(caller)
+        image = self._store.authorizer.plane.image
+        permissions = self._store.permissions(caller)
         if request.name:
             _visible_rule(image, request.name, permissions)
-        response, now_ms = pb.ListAlertsResponse(), self._clock.wall_ms()
+        response = pb.ListAlertsResponse()
+        now_ms = self._clock.wall_ms()
         for name in [request.name] if request.name else sorted(image.catalog.rules):
             record = image.catalog.rules[name]
             if permissions.may_see(principal_text(record.owner.user), record.rule.topics):
@@ -178,7 +181,8 @@ class AlertServicer:
         """Delete a destination that no rule uses."""
 
         async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteAlertDestinationResponse:
-            name, records = _destination(image, request.name).name, image.catalog.rules.values()
+            name = _destination(image, request.name).name
+            records = image.catalog.rules.values()
             if used := [record.rule.name for record in records if name in record.rule.destinations]:
                 rules = ", ".join(listed(sorted(used)))
                 raise invalid(f"change or delete the rules that notify {name} first: {rules}")
@@ -195,7 +199,7 @@ class AlertServicer:
         return pb.TestAlertDestinationResponse(error=await self._evaluation.send_test(destination))
 
 
-def _visible_rule(image: Image, name: str, permissions: Permissions) -> AlertRuleRecord:
+def _visible_rule(image: Image, name: str, permissions: CatalogPermissions) -> AlertRuleRecord:
     record = image.catalog.rules.get(name)
     if record and permissions.may_see(principal_text(record.owner.user), record.rule.topics):
         return record
@@ -205,22 +209,26 @@ def _visible_rule(image: Image, name: str, permissions: Permissions) -> AlertRul
     )
 
 
-def _editable_rule(image: Image, name: str, permissions: Permissions) -> AlertRuleRecord:
+def _editable_rule(image: Image, name: str, permissions: CatalogPermissions) -> AlertRuleRecord:
     record = _visible_rule(image, name, permissions)
     permissions.check_change(f"rule {name}", principal_text(record.owner.user), record.rule.topics)
     return record
 
 
-def _destination(image: Image, name: str) -> Destination:
+def _destination(image: Image, name: str) -> StoredDestination:
     if destination := image.catalog.destinations.get(name):
         return destination
     raise ServiceError(Reason.UNKNOWN_RESOURCE, f"there is no destination {printable_name(name)}")
 
 
 def _alert(
-    record: AlertRuleRecord, status: pb.AlertStatus | None, permissions: Permissions, now_ms: int
+    record: AlertRuleRecord,
+    status: pb.AlertStatus | None,
+    permissions: CatalogPermissions,
+    now_ms: int,
 ) -> pb.Alert:
-    owner, is_muted = principal_text(record.owner.user), record.muted_until_ms > now_ms
+    owner = principal_text(record.owner.user)
+    is_muted = record.muted_until_ms > now_ms
     if status is None:
         status = pb.AlertStatus(state=pb.ALERT_STATE_UNKNOWN, error="the rule has just changed")
     elif not permissions.may_see_results(owner, record.rule.topics):

@@ -10,7 +10,7 @@ from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterCatalog, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
-from millstream_server.alerts.permissions import Permissions
+from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.serving.limits import check_limits
 from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.runtime.rpc.callers import Caller
@@ -32,9 +32,9 @@ class CatalogStore:
         self._plane = authorizer.plane
         self._changing = asyncio.Lock()
 
-    def permissions(self, caller: Caller) -> Permissions:
+    def permissions(self, caller: Caller) -> CatalogPermissions:
         """Return the caller's permissions under the ACLs of the node's image."""
-        return Permissions(caller, self.authorizer.index, self.log_topics, self._plane.image)
+        return CatalogPermissions(caller, self.authorizer.index, self.log_topics, self._plane.image)
 
     async def newest_image(self) -> Image:
         """Return the image for a read, which may be stale while the quorum is unreachable."""
@@ -52,7 +52,8 @@ class CatalogStore:
         changed the catalog meanwhile, ``plan`` is called again. Raises ServiceError."""
         async with self._changing:
             for _ in range(_ATTEMPTS_MAX):
-                image, change = await self._current_image(), ChangeCatalog()
+                image = await self._current_image()
+                change = ChangeCatalog()
                 response = await plan(image, change)
                 permissions = self.permissions(caller)
                 limited_owner = None if permissions.is_admin else permissions.principal

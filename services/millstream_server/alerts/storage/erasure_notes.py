@@ -7,7 +7,7 @@ A note is a record of ``__alert_state`` with the key ``erasure/ID``. Its value i
 from collections.abc import Collection, Iterable
 
 from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
-from millstream_server.alerts.storage.records import Record
+from millstream_server.alerts.storage.records import StateRecord
 from millstream_server.erasure.follow_ups import follow_up_id
 
 _PREFIX = b"erasure/"
@@ -15,7 +15,7 @@ _PREFIX = b"erasure/"
 _UNCONFIRMED_MS = 86_400_000
 
 
-def note_record(note: AlertErasureNote) -> Record:
+def note_record(note: AlertErasureNote) -> StateRecord:
     """Return the record for a note."""
     return _PREFIX + note.erasure_id.hex().encode(), note.SerializeToString()
 
@@ -26,7 +26,7 @@ class ErasureNotes:
     def __init__(self) -> None:
         self.by_erasure_id: dict[bytes, AlertErasureNote] = {}
 
-    def restore(self, stored: Iterable[Record]) -> None:
+    def restore(self, stored: Iterable[StateRecord]) -> None:
         """Apply the next records of the topic."""
         for key, value in stored:
             if key.startswith(_PREFIX) and value:
@@ -35,7 +35,7 @@ class ErasureNotes:
 
     def carried_over(
         self, begun_ids: Collection[bytes], erased_groups: set[int], now_ms: int
-    ) -> list[Record]:
+    ) -> list[StateRecord]:
         """Return the records of the notes that are still needed, because a follow-up is about to
         erase all earlier records. The digests of its ``erased_groups`` are left out."""
         records = []

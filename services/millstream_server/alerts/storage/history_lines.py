@@ -3,7 +3,7 @@
 import msgspec
 
 from millstream.v1 import alert_service_pb2 as pb
-from millstream_server.alerts.decisions.state import Event
+from millstream_server.alerts.decisions.state import TransitionEvent
 from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -17,13 +17,13 @@ _KINDS = {
 _OF_FAILURE = {"firing": "failing", "resolved": "recovered"}
 
 
-class _Sample(msgspec.Struct):
+class _HistorySample(msgspec.Struct):
     topic: str
     partition: int
     offset: int
 
 
-class _Line(msgspec.Struct, kw_only=True):
+class _HistoryLine(msgspec.Struct, kw_only=True):
     """``AlertEvent`` documents the fields."""
 
     time: str
@@ -33,7 +33,7 @@ class _Line(msgspec.Struct, kw_only=True):
     group: dict[str, str]
     value: float | None
     muted: bool
-    samples: list[_Sample]
+    samples: list[_HistorySample]
     id: str
     owner: str
     topics: tuple[str, ...]
@@ -43,11 +43,12 @@ class _Line(msgspec.Struct, kw_only=True):
     version: int
 
 
-def history_line(event: Event) -> bytes:
+def history_line(event: TransitionEvent) -> bytes:
     """Return the line for an event. It is the same if a new evaluator writes it again."""
-    rule, alert = event.rule, event.alert
+    rule = event.rule
+    alert = event.alert
     samples = alert.samples if event.status == "firing" else ()
-    line = _Line(
+    line = _HistoryLine(
         time=format_timestamp(event.time_ms),
         rule=rule.name,
         event=_OF_FAILURE[event.status] if alert.role == "failure" else event.status,
@@ -55,7 +56,9 @@ def history_line(event: Event) -> bytes:
         group=group_of(rule, alert),
         value=None if alert.value is None else float(alert.value),
         muted=event.is_muted,
-        samples=[_Sample(sample.topic, sample.partition, sample.offset) for sample in samples],
+        samples=[
+            _HistorySample(sample.topic, sample.partition, sample.offset) for sample in samples
+        ],
         id=event.id,
         owner=rule.owner,
         topics=rule.topics,
@@ -69,7 +72,7 @@ def history_line(event: Event) -> bytes:
 
 def event_in(data: bytes) -> pb.AlertEvent:
     """Decode a line. Later versions may add fields, and kinds of event."""
-    line = msgspec.json.decode(data, type=_Line)
+    line = msgspec.json.decode(data, type=_HistoryLine)
     return pb.AlertEvent(
         id=line.id,
         rule=line.rule,

@@ -6,39 +6,46 @@ from typing import NamedTuple
 
 from millstream_server.alerts.decisions.erased_groups import ErasedGroups
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
-from millstream_server.alerts.decisions.rule import Rule
-from millstream_server.alerts.decisions.state import Event, RuleState
+from millstream_server.alerts.decisions.rule import EvaluatedRule
+from millstream_server.alerts.decisions.state import RuleState, TransitionEvent
 from millstream_server.alerts.storage import records
-from millstream_server.alerts.storage.records import CHECKPOINT, EVENT, RULE, Checkpoint, Record
+from millstream_server.alerts.storage.records import (
+    CHECKPOINT,
+    EVENT,
+    RULE,
+    EvaluationCheckpoint,
+    StateRecord,
+)
 
 # Beyond this many pending events, new ones are left out of the history.
 _EVENTS_MAX = 20_000
 _BATCH_BYTES = 512 * 1024
 
 
-class Write(NamedTuple):
+class StateWrite(NamedTuple):
     """Batches to append in order. Every prefix of them leaves a consistent state."""
 
-    batches: list[list[Record]]
+    batches: list[list[StateRecord]]
     #: The numbers of the events that may be delivered once all batches are committed.
     released: list[int]
 
 
-class Ledger:
+class AlertLedger:
     """A rule's state and its notifications share a batch, so a failover keeps both or neither."""
 
     def __init__(self, interval_ms: int) -> None:
         self._interval_ms = interval_ms
         self.machines: dict[str, RuleMachine] = {}
         #: The numbers give the order of the events.
-        self.events: dict[int, Event] = {}
+        self.events: dict[int, TransitionEvent] = {}
         #: How many events the history lacks, and the time of the last one.
-        self.dropped_events = self.dropped_ms = 0
+        self.dropped_events = 0
+        self.dropped_ms = 0
         self._next_number = 0
         self._retired: list[RuleMachine] = []
         self._changed_events: set[int] = set()
 
-    def restore(self, stored: Iterable[Record]) -> None:
+    def restore(self, stored: Iterable[StateRecord]) -> None:
         """Apply the next records of the topic. Raises ServiceError."""
         for key, value in stored:
             if key.startswith(RULE):
@@ -52,24 +59,29 @@ class Ledger:
                 self._next_number = max(self._next_number, number + 1)
                 self.events.pop(number, None)
                 if value is not None:
-                    self.events[number] = records.decode(value, Event)
+                    self.events[number] = records.decode(value, TransitionEvent)
             elif key == CHECKPOINT and value is not None:
-                checkpoint = records.decode(value, Checkpoint)
+                checkpoint = records.decode(value, EvaluationCheckpoint)
                 for rule_id, machine in self.machines.items():
                     time_ms = checkpoint.exceptions.get(rule_id, checkpoint.evaluated_ms)
                     machine.state.evaluated_ms = time_ms
 
     def follow(
-        self, rules: Iterable[Rule], now_ms: int, owner_reads_all: Callable[[Rule], bool]
+        self,
+        rules: Iterable[EvaluatedRule],
+        now_ms: int,
+        owner_reads_all: Callable[[EvaluatedRule], bool],
     ) -> list[str]:
         """Adopt the rules of the metadata. Return the ids of those that have changed or gone."""
         current = {rule.rule_id: rule for rule in rules}
         changed = [rule_id for rule_id in self.machines if rule_id not in current]
         for rule_id in changed:
-            self._retired.append(self.machines.pop(rule_id))
-            self._retired[-1].retire("The rule was deleted", now_ms)
+            deleted = self.machines.pop(rule_id)
+            self._retired.append(deleted)
+            deleted.retire("The rule was deleted", now_ms)
         for rule_id, rule in current.items():
-            if (machine := self.machines.get(rule_id)) is None:
+            machine = self.machines.get(rule_id)
+            if machine is None:
                 self.machines[rule_id] = RuleMachine(initial_state(rule), self._interval_ms)
                 self.machines[rule_id].has_changed = True
             elif machine.state.rule != rule:
@@ -103,24 +115,25 @@ class Ledger:
         if not (self.events[number].destinations or self.events[number].needs_history):
             del self.events[number]
 
-    def take_write(self) -> Write:
+    def take_write(self) -> StateWrite:
         """Return the changes since the last call. A failed write must be repeated as it is."""
         first_number = self._next_number
         units = [[self._event_record(number)] for number in sorted(self._changed_events)]
         for machine in self._retired:
             units += self._rule_units(machine, None)
-        self._changed_events, self._retired = set(), []
+        self._changed_events = set()
+        self._retired = []
         for machine in self.machines.values():
             if machine.has_changed or machine.events:
                 units += self._rule_units(machine, records.encode(machine.state))
         units.append([(CHECKPOINT, records.encode(self._checkpoint()))])
-        return Write(_packed(units), list(range(first_number, self._next_number)))
+        return StateWrite(_packed(units), list(range(first_number, self._next_number)))
 
-    def _rule_units(self, machine: RuleMachine, value: bytes | None) -> list[list[Record]]:
+    def _rule_units(self, machine: RuleMachine, value: bytes | None) -> list[list[StateRecord]]:
         """Return groups of records that must share a batch. Events that notify nobody may be too
         many for one batch. They precede the state, so a failover can only duplicate them."""
-        quiet: list[list[Record]] = []
-        atomic: list[Record] = [(RULE + machine.state.rule.rule_id.encode(), value)]
+        quiet: list[list[StateRecord]] = []
+        atomic: list[StateRecord] = [(RULE + machine.state.rule.rule_id.encode(), value)]
         for event in machine.events:
             if len(self.events) >= _EVENTS_MAX and event.needs_history:
                 event.needs_history = False
@@ -134,24 +147,25 @@ class Ledger:
         machine.has_changed = False
         return [*quiet, atomic]
 
-    def _add(self, event: Event) -> Record:
+    def _add(self, event: TransitionEvent) -> StateRecord:
         self.events[self._next_number] = event
         self._next_number += 1
         return self._event_record(self._next_number - 1)
 
-    def _event_record(self, number: int) -> Record:
+    def _event_record(self, number: int) -> StateRecord:
         event = self.events.get(number)
         return b"%s%d" % (EVENT, number), None if event is None else records.encode(event)
 
-    def _checkpoint(self) -> Checkpoint:
+    def _checkpoint(self) -> EvaluationCheckpoint:
         times = {rule_id: machine.state.evaluated_ms for rule_id, machine in self.machines.items()}
-        usual_ms = Counter(times.values()).most_common(1)[0][0] if times else 0
+        counts = Counter(times.values())
+        usual_ms = max(counts, key=counts.__getitem__, default=0)
         others = {rule_id: time_ms for rule_id, time_ms in times.items() if time_ms != usual_ms}
-        return Checkpoint(usual_ms, others)
+        return EvaluationCheckpoint(usual_ms, others)
 
 
-def _packed(units: list[list[Record]]) -> list[list[Record]]:
-    batches: list[list[Record]] = []
+def _packed(units: list[list[StateRecord]]) -> list[list[StateRecord]]:
+    batches: list[list[StateRecord]] = []
     free_bytes = 0
     for unit in units:
         size_bytes = sum(len(key) + len(value or b"") for key, value in unit)

@@ -11,14 +11,17 @@ import msgspec
 from millstream_protocol.errors import Reason, ServiceError
 
 VERSION = 1
-RULE, EVENT, CHECKPOINT, FENCE = b"rule/", b"event/", b"checkpoint", b"fence"
+RULE = b"rule/"
+EVENT = b"event/"
+CHECKPOINT = b"checkpoint"
+FENCE = b"fence"
 
 #: A key and a value. A tombstone has no value.
-Record = tuple[bytes, bytes | None]
+StateRecord = tuple[bytes, bytes | None]
 _Value = TypeVar("_Value")
 
 
-class Checkpoint(msgspec.Struct, frozen=True):
+class EvaluationCheckpoint(msgspec.Struct, frozen=True):
     """Advances ``RuleState.evaluated_ms``, so that a rule without transitions needs no write."""
 
     #: Applies to each rule whose record precedes the checkpoint.

@@ -124,10 +124,10 @@ class Output:
             self.warn(text)
 
     @contextmanager
-    def progress(self, label: str, total: int | None, unit: str = "") -> Iterator["Progress"]:
+    def progress(self, label: str, total: int | None, unit: str = "") -> Iterator["ProgressBar"]:
         """Show a progress bar on stderr, if stderr is a terminal and ``-q`` is not set."""
         if self.quiet or not self.stderr.isatty():
-            yield Progress(None, None)
+            yield ProgressBar(None, None)
             return
         from rich.console import Console
         from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemainingColumn
@@ -142,7 +142,7 @@ class Output:
             TimeRemainingColumn(),
         )
         with Bar(*columns, console=console, transient=True) as bar:
-            yield Progress(bar, bar.add_task(visible(label), total=total))
+            yield ProgressBar(bar, bar.add_task(visible(label), total=total))
 
     def _table(self, table: Table) -> None:
         columns = [column for column in table.columns if self.form == "wide" or not column.wide]
@@ -195,7 +195,7 @@ class Output:
         print(visible_json(text), file=self.stdout)
 
 
-class Progress:
+class ProgressBar:
     """Updates a progress bar. If no bar is shown, its methods do nothing."""
 
     def __init__(self, bar: Any, task: Any) -> None:

@@ -13,7 +13,9 @@ _Content = TypeVar("_Content")
 _UNKNOWN_KEY = re.compile(r"Object contains unknown field `.*?`(?: - at `(.*)`)?")
 
 
-class Entry(Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
+class YamlMapping(
+    Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True
+):
     """A mapping in a file."""
 
 

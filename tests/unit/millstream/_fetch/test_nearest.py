@@ -6,7 +6,7 @@ from millstream._client.cluster import NodeInfo, PartitionInfo
 from millstream._client.offsets import TopicPartition
 from millstream._errors.status import from_reason
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.nearest import AVOID_MS, Source, choose_source
+from millstream._fetch.nearest import AVOID_MS, FetchSource, choose_source
 from millstream._fetch.partition import OffsetAndEpoch
 from millstream._fetch.session import FetchLimits
 from millstream.record.wire import RawFetchedPartition, RawFetchResponse
@@ -38,7 +38,7 @@ def partition(number: int = 0, leader: int | None = 1, *replicas: int) -> Partit
     ],
 )
 def test_the_nearest_replica_is_read(rack: str, avoided: int | None, node_id: int) -> None:
-    assert choose_source(partition(), NODES, rack, avoided) == Source(node_id, 7)
+    assert choose_source(partition(), NODES, rack, avoided) == FetchSource(node_id, 7)
 
 
 def test_partitions_spread_over_the_replicas_of_a_rack() -> None:
@@ -49,12 +49,12 @@ def test_partitions_spread_over_the_replicas_of_a_rack() -> None:
 @pytest.mark.parametrize(("rack", "node_id"), [("a", 1), ("b", 3), ("b/1", 3), ("b/2", 1)])
 def test_a_client_in_a_zone_reads_from_any_host_of_that_zone(rack: str, node_id: int) -> None:
     nodes = {1: node(1, "a/1"), 2: node(2, "bb/1"), 3: node(3, "b/1")}
-    assert choose_source(partition(), nodes, rack, None) == Source(node_id, 7)
+    assert choose_source(partition(), nodes, rack, None) == FetchSource(node_id, 7)
 
 
 def test_only_replicas_are_read() -> None:
-    assert choose_source(partition(0, 1, 1, 3), NODES, "b", None) == Source(3, 7)
-    assert choose_source(partition(0, 1, 1), NODES, "b", None) == Source(1, 7)
+    assert choose_source(partition(0, 1, 1, 3), NODES, "b", None) == FetchSource(3, 7)
+    assert choose_source(partition(0, 1, 1), NODES, "b", None) == FetchSource(1, 7)
 
 
 def test_without_a_leader_nothing_is_read() -> None:
@@ -72,7 +72,7 @@ def test_a_consumer_falls_back_to_the_leader_and_returns_after_a_while() -> None
     one = fetcher.assign(TopicPartition("t", 0), bytes(16))
     fetcher.seek(one, OffsetAndEpoch(0))
 
-    def find(_: bytes, __: int, avoided: int | None) -> Source | None:
+    def find(_: bytes, __: int, avoided: int | None) -> FetchSource | None:
         return choose_source(partition(0, 1, 1, 2), NODES, "b", avoided)
 
     fetcher.assign_streams(0, find)

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from millstream._client.offsets import TopicPartition
 from millstream._errors.status import from_reason
 from millstream._fetch.fetcher import Fetcher
-from millstream._fetch.nearest import Source
-from millstream._fetch.partition import OffsetAndEpoch, Phase
+from millstream._fetch.nearest import FetchSource
+from millstream._fetch.partition import FetchPhase, OffsetAndEpoch
 from millstream._fetch.session import FetchLimits, FetchSession, pushed_bytes
 from millstream.record.batch import frame
 from millstream.record.wire import RawFetchedPartition, RawFetchResponse
@@ -199,7 +199,7 @@ class World:
         return self.fetcher.sessions.get(1)
 
     def pump(self) -> None:
-        self.fetcher.assign_streams(self.now_ms, lambda *_: Source(1, 1))
+        self.fetcher.assign_streams(self.now_ms, lambda *_: FetchSource(1, 1))
         for session in self.fetcher.unopened():
             self.stream_id += 1
             self.fetcher.opened(session, self.stream_id)
@@ -302,7 +302,7 @@ def test_credit_is_conserved_over_any_sequence_of_events(
     assert world.session is not None
     assert world.session.held == 0
     assert world.broker.credit == WINDOW
-    assert all(p.phase is Phase.FETCHING for p in world.fetcher.partitions.values())
+    assert all(p.phase is FetchPhase.FETCHING for p in world.fetcher.partitions.values())
     assert set(world.broker.reading) == {0, 1, 2}
 
 

@@ -9,11 +9,11 @@ from millstream._group.types import (
     TRANSITIONS,
     Assigned,
     CloseStream,
-    Failed,
     FindCoordinator,
     GroupState,
     Lost,
-    Revoking,
+    MemberFailed,
+    RevocationBegun,
     SendToGroup,
 )
 from millstream.v1 import group_coordinator_service_pb2 as pb
@@ -63,7 +63,7 @@ def test_a_refusal_for_good_fails_the_member(code: str) -> None:
     script = joined()
     script.break_stream(code)
     outputs = script.take()
-    assert [type(output) for output in outputs] == [Lost, Failed]
+    assert [type(output) for output in outputs] == [Lost, MemberFailed]
     assert script.session.state is GroupState.FAILED
     script.after(100_000)
     assert script.take() == []
@@ -187,7 +187,7 @@ def test_messages_of_an_old_stream_are_ignored() -> None:
 def test_a_revoked_partition_is_reported_until_it_is_released() -> None:
     script = joined()
     script.assign((A,), epoch=3)
-    assert Revoking({B: ID}) in script.take()
+    assert RevocationBegun({B: ID}) in script.take()
     script.after(HEARTBEAT_MS)
     (request,) = script.sent("heartbeat")
     assert owned_in(request) == [0, 1]
@@ -200,7 +200,7 @@ def test_an_exchange_gives_up_and_takes_over_in_one_assignment() -> None:
     script = joined()
     script.assign((A, C), epoch=3)
     outputs = script.take()
-    assert Revoking({B: ID}) in outputs
+    assert RevocationBegun({B: ID}) in outputs
     assert Assigned({C: ID}) in outputs
     script.session.released([B], script.now_ms)
     (request,) = script.sent("heartbeat")
@@ -226,7 +226,7 @@ def test_a_topic_made_again_is_given_up_before_it_is_taken() -> None:
     assignment = pb.Assignment(member_epoch=3, partitions=by_topic({A: other, B: ID}))
     script.answer(assignment=assignment)
     outputs = script.take()
-    assert Revoking({A: ID}) in outputs
+    assert RevocationBegun({A: ID}) in outputs
     assert not any(isinstance(output, Assigned) for output in outputs)
     script.session.released([A], script.now_ms)
     assert Assigned({A: other}) in script.take()
@@ -353,6 +353,6 @@ def test_an_impossible_event_raises_and_changes_nothing() -> None:
 def test_errors_of_a_failed_member_are_the_coordinators_own() -> None:
     script = joined()
     script.break_stream("FENCED_INSTANCE")
-    (failed,) = [output for output in script.take() if isinstance(output, Failed)]
+    (failed,) = [output for output in script.take() if isinstance(output, MemberFailed)]
     assert isinstance(failed.error, MillstreamError)
     assert failed.error.fatal

@@ -1,6 +1,11 @@
 """A leader that stops is replaced without an election time-out."""
 
-from millstream_raft.node.raft_driver import Leaving, MessageArrived, PeerDisconnected, Sent
+from millstream_raft.node.raft_driver import (
+    MessageArrived,
+    OutgoingMessage,
+    PeerDisconnected,
+    ResignRequest,
+)
 from tests.fakes.raft_voters import Voters
 
 #: Far below the shortest election time-out.
@@ -8,7 +13,7 @@ HAND_OVER_MS = 100
 
 
 def leave(voters: Voters, node: int) -> None:
-    voters.inboxes[node].append(Leaving())
+    voters.inboxes[node].append(ResignRequest())
 
 
 async def test_a_leader_that_leaves_is_replaced_at_once_by_the_voter_with_most_entries():
@@ -72,7 +77,9 @@ async def test_a_late_resignation_of_a_former_leader_has_no_effect():
     former = voters.leader()
     voters.cut_off = {former}
     leave(voters, former)
-    resignations = [outcome for outcome in voters.step(former) if isinstance(outcome, Sent)]
+    resignations = [
+        outcome for outcome in voters.step(former) if isinstance(outcome, OutgoingMessage)
+    ]
     assert resignations
     voters.run(3_000)
     second = next(

@@ -17,11 +17,11 @@ from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
     EntriesLost,
-    Envelope,
     InstallSnapshot,
     LeaderLeaves,
     LogEntry,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     RequestVote,
     SnapshotPart,
     TermNotice,
@@ -32,11 +32,11 @@ ENTRIES = (LogEntry(b"\1", 5, 2), LogEntry(b"\0payload", 6, 3))
 MESSAGES = [
     RequestVote(3, 10, 2),
     VoteGranted(3),
-    AppendEntries(3, 4, Position(4, 2), ENTRIES),
-    AppendEntries(3, 4, Position(4, 2), ()),
+    AppendEntries(3, 4, RaftPosition(4, 2), ENTRIES),
+    AppendEntries(3, 4, RaftPosition(4, 2), ()),
     AppendEntries(3, 0, None, ()),
-    InstallSnapshot(3, 0, SnapshotPart(Position(9, 2), 100, b"bytes", False)),
-    InstallSnapshot(3, 0, SnapshotPart(Position(9, 2), 0, b"", True)),
+    InstallSnapshot(3, 0, SnapshotPart(RaftPosition(9, 2), 100, b"bytes", False)),
+    InstallSnapshot(3, 0, SnapshotPart(RaftPosition(9, 2), 0, b"", True)),
     InstallSnapshot(3, 0, None),
     AppendReply(7, True, False),
     AppendReply(2, False, True),
@@ -49,8 +49,8 @@ MESSAGES = [
 
 @pytest.mark.parametrize("message", MESSAGES)
 def test_message_survives_the_wire(message):
-    data = encode(Envelope(3, message)).SerializeToString()
-    assert decode(wire.RaftMessage.FromString(data)) == Envelope(3, message)
+    data = encode(RaftEnvelope(3, message)).SerializeToString()
+    assert decode(wire.RaftMessage.FromString(data)) == RaftEnvelope(3, message)
 
 
 def append(**changes):
@@ -132,7 +132,7 @@ def test_message_that_no_voter_sends_is_refused(message):
 
 def test_random_bytes_are_refused_or_harmless():
     chance = random.Random(1)
-    good = [encode(Envelope(3, message)).SerializeToString() for message in MESSAGES]
+    good = [encode(RaftEnvelope(3, message)).SerializeToString() for message in MESSAGES]
     for _ in range(3_000):
         data = bytearray(chance.choice(good))
         for _ in range(chance.randint(1, 3)):

@@ -19,10 +19,10 @@ from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
-    Envelope,
     InstallSnapshot,
     LogEntry,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     SnapshotPart,
 )
 from millstream_server.metadata.servicer import RAFT_SERVICE
@@ -38,7 +38,7 @@ class Heard:
     """Collects the events."""
 
     def __init__(self) -> None:
-        self.messages: asyncio.Queue[tuple[int, Envelope]] = asyncio.Queue()
+        self.messages: asyncio.Queue[tuple[int, RaftEnvelope]] = asyncio.Queue()
         self.connections: asyncio.Queue[tuple[int, bool]] = asyncio.Queue()
 
     def check_caller(self, hello: wire.RaftHello) -> None:
@@ -48,7 +48,7 @@ class Heard:
     def callers_changed(self) -> None:
         pass
 
-    def message_arrived(self, sender: int, envelope: Envelope) -> None:
+    def message_arrived(self, sender: int, envelope: RaftEnvelope) -> None:
         self.messages.put_nowait((sender, envelope))
 
     def peer_connected(self, peer: int) -> None:
@@ -57,7 +57,7 @@ class Heard:
     def peer_disconnected(self, peer: int) -> None:
         self.connections.put_nowait((peer, False))
 
-    async def next_message(self) -> tuple[int, Envelope]:
+    async def next_message(self) -> tuple[int, RaftEnvelope]:
         return await asyncio.wait_for(self.messages.get(), 10)
 
     async def next_connection(self) -> tuple[int, bool]:
@@ -106,8 +106,8 @@ async def status_of(address: str, *requests: wire.SendMessagesRequest) -> grpc.S
         return await asyncio.wait_for(call.code(), 10)
 
 
-def reply(number: int) -> Envelope:
-    return Envelope(3, AppendReply(number, success=True, reset=False))
+def reply(number: int) -> RaftEnvelope:
+    return RaftEnvelope(3, AppendReply(number, success=True, reset=False))
 
 
 @pytest.mark.parametrize(
@@ -252,19 +252,19 @@ def test_queue_drops_messages_above_its_size_limit_but_keeps_a_snapshot_whole():
     config = RaftConfig(queue_bytes_max=10_000, snapshot_bytes_max=100_000)
     queue = PeerQueue(config)
     entry = LogEntry(b"\0" + bytes(6_000), 2, 1)
-    append = Envelope(1, AppendEntries(1, 1, Position(1, 0), (entry,)))
+    append = RaftEnvelope(1, AppendEntries(1, 1, RaftPosition(1, 0), (entry,)))
     assert queue.put(append)
     assert not queue.put(append)
-    part = SnapshotPart(Position(9, 1), 0, bytes(6_000), False)
-    assert all(queue.put(Envelope(1, InstallSnapshot(1, 0, part))) for _ in range(10))
+    part = SnapshotPart(RaftPosition(9, 1), 0, bytes(6_000), False)
+    assert all(queue.put(RaftEnvelope(1, InstallSnapshot(1, 0, part))) for _ in range(10))
     assert not queue.put(append)
 
 
 def test_queue_returns_batches_that_fit_into_a_message():
     queue = PeerQueue(RaftConfig())
-    part = SnapshotPart(Position(9, 1), 0, bytes(400_000), False)
+    part = SnapshotPart(RaftPosition(9, 1), 0, bytes(400_000), False)
     for _ in range(5):
-        queue.put(Envelope(1, InstallSnapshot(1, 0, part)))
+        queue.put(RaftEnvelope(1, InstallSnapshot(1, 0, part)))
     assert [len(queue.take()) for _ in range(4)] == [2, 2, 1, 0]
     queue.put(reply(2))
     queue.clear()

@@ -7,16 +7,16 @@ from millstream_raft.protocol.message_filter import Arrival, MessageFilter, Node
 from millstream_raft.raft_messages import (
     AppendEntries,
     AppendReply,
-    Envelope,
     InstallSnapshot,
     LogEntry,
-    Position,
+    RaftEnvelope,
+    RaftPosition,
     RequestVote,
     SnapshotPart,
     TermNotice,
     VoteGranted,
 )
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 
 VIEW = NodeView(
     term=5,
@@ -29,9 +29,9 @@ LEADER = replace(VIEW, is_leader=True)
 SENDER = 2
 
 
-def arrive(message, sender_term=5, view=VIEW, without: Rule | None = None) -> Arrival:
+def arrive(message, sender_term=5, view=VIEW, without: RaftRule | None = None) -> Arrival:
     rules = ALL_RULES - {without} if without else ALL_RULES
-    return MessageFilter(rules).arrive(SENDER, Envelope(sender_term, message), view)
+    return MessageFilter(rules).arrive(SENDER, RaftEnvelope(sender_term, message), view)
 
 
 def entries(first: int, last: int) -> tuple[LogEntry, ...]:
@@ -39,7 +39,7 @@ def entries(first: int, last: int) -> tuple[LogEntry, ...]:
 
 
 def part(last_index: int) -> SnapshotPart:
-    return SnapshotPart(Position(last_index, 4), 0, b"data", False)
+    return SnapshotPart(RaftPosition(last_index, 4), 0, b"data", False)
 
 
 ACK = AppendReply(25, success=True, reset=False)
@@ -49,10 +49,10 @@ OLD_SNAPSHOT = InstallSnapshot(5, 40, part(20))
 # (rule, message, sender's term, view, what the core gets, replies)
 CASES = [
     pytest.param(
-        Rule.ACK_OF_THIS_TERM, ACK, 4, LEADER, None, (), id="ack of an old term is dropped"
+        RaftRule.ACK_OF_THIS_TERM, ACK, 4, LEADER, None, (), id="ack of an old term is dropped"
     ),
     pytest.param(
-        Rule.LEARN_NEWER_TERM,
+        RaftRule.LEARN_NEWER_TERM,
         ACK,
         6,
         LEADER,
@@ -61,7 +61,7 @@ CASES = [
         id="reply of a newer term deposes",
     ),
     pytest.param(
-        Rule.LEARN_NEWER_TERM,
+        RaftRule.LEARN_NEWER_TERM,
         TermNotice(),
         6,
         LEADER,
@@ -70,8 +70,8 @@ CASES = [
         id="notice of a newer term deposes",
     ),
     pytest.param(
-        Rule.STALE_TERM_NOTICE,
-        AppendEntries(4, 0, Position(10, 3), ()),
+        RaftRule.STALE_TERM_NOTICE,
+        AppendEntries(4, 0, RaftPosition(10, 3), ()),
         4,
         VIEW,
         None,
@@ -79,7 +79,7 @@ CASES = [
         id="old leader is told",
     ),
     pytest.param(
-        Rule.STALE_TERM_NOTICE,
+        RaftRule.STALE_TERM_NOTICE,
         RequestVote(4, 99, 4),
         4,
         VIEW,
@@ -88,7 +88,7 @@ CASES = [
         id="old candidate is told",
     ),
     pytest.param(
-        Rule.STAY_WITH_LEADER,
+        RaftRule.STAY_WITH_LEADER,
         RequestVote(9, 99, 5),
         9,
         replace(VIEW, leader_active=True),
@@ -97,7 +97,7 @@ CASES = [
         id="candidate is ignored while a leader is heard",
     ),
     pytest.param(
-        Rule.STAY_WITH_LEADER,
+        RaftRule.STAY_WITH_LEADER,
         RequestVote(9, 99, 5),
         9,
         LEADER,
@@ -106,7 +106,7 @@ CASES = [
         id="candidate is ignored by the leader",
     ),
     pytest.param(
-        Rule.BACK_OFF_ONLY_DOWN,
+        RaftRule.BACK_OFF_ONLY_DOWN,
         REFUSAL_AHEAD,
         5,
         LEADER,
@@ -115,16 +115,16 @@ CASES = [
         id="refusal does not move the leader forward",
     ),
     pytest.param(
-        Rule.COMMIT_ONLY_VERIFIED,
-        AppendEntries(5, 40, Position(20, 5), entries(21, 22)),
+        RaftRule.COMMIT_ONLY_VERIFIED,
+        AppendEntries(5, 40, RaftPosition(20, 5), entries(21, 22)),
         5,
         VIEW,
-        AppendEntries(5, 22, Position(20, 5), entries(21, 22)),
+        AppendEntries(5, 22, RaftPosition(20, 5), entries(21, 22)),
         (),
         id="commit index ends with the verified entries",
     ),
     pytest.param(
-        Rule.COMMIT_ONLY_VERIFIED,
+        RaftRule.COMMIT_ONLY_VERIFIED,
         InstallSnapshot(5, 40, part(30)),
         5,
         VIEW,
@@ -133,7 +133,7 @@ CASES = [
         id="snapshot part verifies nothing",
     ),
     pytest.param(
-        Rule.IGNORE_OLD_SNAPSHOT,
+        RaftRule.IGNORE_OLD_SNAPSHOT,
         OLD_SNAPSHOT,
         5,
         VIEW,
@@ -160,11 +160,11 @@ def test_without_the_rule_the_result_differs(rule, message, sender_term, view, d
 def test_every_rule_of_the_filter_has_a_case():
     covered = {case.values[0] for case in CASES}
     elsewhere = {
-        Rule.TRUNCATE_ONLY_ON_CONFLICT,  # of the journal
-        Rule.KEEP_TAIL_BEHIND_SNAPSHOT,  # of the journal
-        Rule.ONE_CHANGE_AT_A_TIME,  # of the core
-        Rule.OWN_TERM_BEFORE_CHANGE,  # of the core
-        Rule.OWN_TERM_BEFORE_LEARNERS,  # of the core
+        RaftRule.TRUNCATE_ONLY_ON_CONFLICT,  # of the journal
+        RaftRule.KEEP_TAIL_BEHIND_SNAPSHOT,  # of the journal
+        RaftRule.ONE_CHANGE_AT_A_TIME,  # of the core
+        RaftRule.OWN_TERM_BEFORE_CHANGE,  # of the core
+        RaftRule.OWN_TERM_BEFORE_LEARNERS,  # of the core
     }
     assert covered | elsewhere == ALL_RULES
 
@@ -176,7 +176,7 @@ def test_every_rule_of_the_filter_has_a_case():
         (AppendReply(29, success=False, reset=True), LEADER),
         (RequestVote(6, 30, 5), VIEW),
         (VoteGranted(5), VIEW),
-        (AppendEntries(5, 22, Position(20, 5), entries(21, 25)), VIEW),
+        (AppendEntries(5, 22, RaftPosition(20, 5), entries(21, 25)), VIEW),
         (AppendEntries(6, 0, None, ()), VIEW),
         (InstallSnapshot(5, 0, part(21)), VIEW),
         (InstallSnapshot(5, 0, None), VIEW),
@@ -192,7 +192,7 @@ def test_notice_of_this_term_is_dropped():
     assert arrive(TermNotice(), 5, LEADER).message is None
 
 
-STRANGER = replace(VIEW, from_member=False, next_index=0, last_entry=Position(20, 4))
+STRANGER = replace(VIEW, from_member=False, next_index=0, last_entry=RaftPosition(20, 4))
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_former_member_cannot_raise_the_term_or_acknowledge(message, sender_term
     [
         RequestVote(9, 20, 4),
         RequestVote(9, 3, 5),
-        AppendEntries(9, 0, Position(20, 4), ()),
+        AppendEntries(9, 0, RaftPosition(20, 4), ()),
         InstallSnapshot(9, 0, part(30)),
     ],
 )

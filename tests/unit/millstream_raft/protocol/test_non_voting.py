@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_raft.protocol.non_voting import shows_loss
-from millstream_raft.raft_messages import AppendReply, Envelope, TermNotice
+from millstream_raft.raft_messages import AppendReply, RaftEnvelope, TermNotice
 
 TERM, MATCH = 4, 10
 
@@ -11,16 +11,16 @@ TERM, MATCH = 4, 10
 @pytest.mark.parametrize(
     ("envelope", "loss"),
     [
-        (Envelope(TERM, AppendReply(next_index=10, success=False, reset=True)), True),
-        (Envelope(TERM, AppendReply(next_index=2, success=False, reset=True)), True),
+        (RaftEnvelope(TERM, AppendReply(next_index=10, success=False, reset=True)), True),
+        (RaftEnvelope(TERM, AppendReply(next_index=2, success=False, reset=True)), True),
         # The log ends where the voter had reported, or later.
-        (Envelope(TERM, AppendReply(next_index=11, success=False, reset=True)), False),
+        (RaftEnvelope(TERM, AppendReply(next_index=11, success=False, reset=True)), False),
         # An answer to an older message, or to a snapshot.
-        (Envelope(TERM, AppendReply(next_index=5, success=True, reset=False)), False),
-        (Envelope(TERM, AppendReply(next_index=5, success=False, reset=False)), False),
+        (RaftEnvelope(TERM, AppendReply(next_index=5, success=True, reset=False)), False),
+        (RaftEnvelope(TERM, AppendReply(next_index=5, success=False, reset=False)), False),
         # Sent before this leader was elected.
-        (Envelope(TERM - 1, AppendReply(next_index=2, success=False, reset=True)), False),
-        (Envelope(TERM, TermNotice()), False),
+        (RaftEnvelope(TERM - 1, AppendReply(next_index=2, success=False, reset=True)), False),
+        (RaftEnvelope(TERM, TermNotice()), False),
     ],
 )
 def test_only_a_refusal_below_what_was_acknowledged_in_this_term_shows_a_loss(envelope, loss):

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
 from millstream_raft.raft_messages import FIRST_ENTRY, LogEntry
-from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.rules import ALL_RULES, RaftRule
 from millstream_raft.storage.journal import Journal
 from millstream_raft.storage.journal_format import HEADER_BYTES, RECORD_OVERHEAD_BYTES, encode_file
 from tests.fakes.crash_files import Crash, CrashFiles
@@ -77,7 +77,7 @@ def test_entry_of_another_term_truncates_what_follows():
 
 
 def test_request_to_truncate_is_ignored_unless_the_rule_is_dropped():
-    for rules, left in ((ALL_RULES, 6), (ALL_RULES - {Rule.TRUNCATE_ONLY_ON_CONFLICT}, 2)):
+    for rules, left in ((ALL_RULES, 6), (ALL_RULES - {RaftRule.TRUNCATE_ONLY_ON_CONFLICT}, 2)):
         journal = load(fresh(), rules)
         append(journal, 2, 6)
         journal.truncate_from(2)
@@ -133,7 +133,7 @@ def test_snapshot_drops_later_entries_if_the_log_does_not_match(last):
 
 
 def test_without_the_rule_a_snapshot_drops_later_entries():
-    journal = load(fresh(), ALL_RULES - {Rule.KEEP_TAIL_BEHIND_SNAPSHOT})
+    journal = load(fresh(), ALL_RULES - {RaftRule.KEEP_TAIL_BEHIND_SNAPSHOT})
     append(journal, 2, 10)
     journal.restart_at(entry(5), entry(6))
     assert positions(journal) == [(5, 1), (6, 1)]

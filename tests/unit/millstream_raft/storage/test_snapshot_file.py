@@ -4,9 +4,9 @@ import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
 from millstream_raft.membership.members import Membership
-from millstream_raft.raft_messages import LogEntry, Position, SnapshotPart
+from millstream_raft.raft_messages import LogEntry, RaftPosition, SnapshotPart
 from millstream_raft.storage.snapshot_file import (
-    Snapshot,
+    RaftSnapshot,
     SnapshotAssembly,
     SnapshotFile,
     encode_snapshot,
@@ -15,11 +15,11 @@ from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_cluster import NodeStopped, stop_node
 
 PATH = "/raft/snapshot"
-TEN = Position(10, 2)
+TEN = RaftPosition(10, 2)
 
 
-def snapshot(index: int = 10, state: bytes = b"state" * 100) -> Snapshot:
-    return Snapshot(LogEntry(b"\0last", index, 2), LogEntry(b"\0previous", index - 1, 2), state)
+def snapshot(index: int = 10, state: bytes = b"state" * 100) -> RaftSnapshot:
+    return RaftSnapshot(LogEntry(b"\0last", index, 2), LogEntry(b"\0previous", index - 1, 2), state)
 
 
 def load(files: CrashFiles) -> SnapshotFile:
@@ -30,7 +30,7 @@ def test_written_snapshot_survives_power_loss():
     files = CrashFiles()
     load(files).write(snapshot())
     found = load(files.after_power_loss())
-    assert found.last == Position(10, 2)
+    assert found.last == RaftPosition(10, 2)
     taken = found.take()
     assert taken is not None
     assert (taken.state, taken.last, taken.previous) == (
@@ -50,7 +50,7 @@ def test_crash_at_every_operation_leaves_the_old_one_or_the_new_one():
         with pytest.raises(Crash):
             store.write(snapshot(20))
         for found in (files.after_power_loss(), files.after_kill()):
-            assert load(found).last in (Position(10, 2), Position(20, 2))
+            assert load(found).last in (RaftPosition(10, 2), RaftPosition(20, 2))
 
 
 def test_failed_sync_stops_the_node():
@@ -85,7 +85,7 @@ def test_journal_that_begins_after_the_snapshot_is_refused():
         store.check_reaches(LogEntry(b"\0", 11, 2))
 
 
-def parts_of(data: bytes, last: Position = TEN) -> list[SnapshotPart]:
+def parts_of(data: bytes, last: RaftPosition = TEN) -> list[SnapshotPart]:
     return [
         SnapshotPart(last, at, data[at : at + 100], at + 100 >= len(data))
         for at in range(0, len(data), 100)
@@ -103,8 +103,8 @@ def test_parts_are_joined_to_the_same_file():
     while whole is None:
         whole = assembly.add(sender.next_part())
     received = load(CrashFiles())
-    assert received.install(whole, Position(10, 2))
-    assert received.last == Position(10, 2)
+    assert received.install(whole, RaftPosition(10, 2))
+    assert received.last == RaftPosition(10, 2)
     taken = received.take()
     assert taken is not None
     assert taken.state == snapshot().state
@@ -121,8 +121,8 @@ def test_file_with_a_missing_part_is_never_joined():
 
 def test_parts_of_two_snapshots_are_never_joined():
     assembly = SnapshotAssembly(1 << 20)
-    old = parts_of(encode_snapshot(snapshot(10)), last=Position(10, 2))
-    new = parts_of(encode_snapshot(snapshot(20)), last=Position(20, 2))
+    old = parts_of(encode_snapshot(snapshot(10)), last=RaftPosition(10, 2))
+    new = parts_of(encode_snapshot(snapshot(20)), last=RaftPosition(20, 2))
     assert assembly.add(old[0]) is None
     assert all(assembly.add(part) is None for part in new[1:])
 
@@ -135,9 +135,9 @@ def test_snapshot_larger_than_allowed_is_dropped():
 @pytest.mark.parametrize(
     ("data", "last"),
     [
-        (encode_snapshot(snapshot())[:-1], Position(10, 2)),
-        (encode_snapshot(snapshot()), Position(11, 2)),
-        (b"", Position(10, 2)),
+        (encode_snapshot(snapshot())[:-1], RaftPosition(10, 2)),
+        (encode_snapshot(snapshot()), RaftPosition(11, 2)),
+        (b"", RaftPosition(10, 2)),
     ],
 )
 def test_received_file_that_is_not_whole_changes_nothing(data, last):
@@ -156,7 +156,7 @@ def test_sender_continues_with_the_file_that_it_opened():
     assert sender is not None
     first = sender.next_part()
     store.write(snapshot(20, b"other" * 200))
-    assert sender.next_part().last == first.last == Position(10, 2)
+    assert sender.next_part().last == first.last == RaftPosition(10, 2)
     sender.close()
 
 
@@ -164,7 +164,7 @@ def test_nothing_is_sent_without_a_snapshot():
     assert load(CrashFiles()).open_for_sending(100) is None
 
 
-def with_membership(membership: Membership) -> Snapshot:
+def with_membership(membership: Membership) -> RaftSnapshot:
     made = snapshot()
     made.membership = membership
     return made

@@ -31,7 +31,7 @@ class HttpPost(msgspec.Struct, frozen=True, kw_only=True):
         return f"HttpPost({len(self.body)} bytes)"
 
 
-class Sample(msgspec.Struct, frozen=True, kw_only=True):
+class NotificationSample(msgspec.Struct, frozen=True, kw_only=True):
     """A line that contributed to an alert."""
 
     topic: str
@@ -66,7 +66,7 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True):
     count: int = 0
     value: float | None = None
     threshold: float | None = None
-    samples: tuple[Sample, ...] = ()
+    samples: tuple[NotificationSample, ...] = ()
     link: str = ""
 
     @property

@@ -12,7 +12,8 @@ from millstream_server.runtime.text.control_characters import visible
 
 _LENGTH_MAX = 400
 _YEAR_10000_MS = 253_402_300_800_000
-_DOT, _COLON = "\N{ONE DOT LEADER}", "\N{RATIO}"
+_DOT = "\N{ONE DOT LEADER}"
+_COLON = "\N{RATIO}"
 _SIMILAR = dict(zip("<>@`*~_#&|$]\\", "‹›＠ˋ∗∼＿＃＆¦＄］＼", strict=True))
 _SIMILAR |= {":": _COLON} | dict.fromkeys(".。．｡", _DOT)
 _ACTIVE = re.compile(

@@ -11,13 +11,13 @@ from millstream_metadata.security.principals import TEXT_BYTES_MAX
 from millstream_server.cli.commands.alerts.destination_options import read_url
 from millstream_server.cli.commands.alerts.options import duration_ms, kinds_of, split
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.yaml_file import Entry
+from millstream_server.cli.invocation.yaml_file import YamlMapping
 from millstream_server.runtime.text.time_formats import format_duration, parse_duration_ms
 
 _Names = str | tuple[str, ...]
 
 
-class DeclaredDestination(Entry, frozen=True):
+class DeclaredDestination(YamlMapping, frozen=True):
     """A destination, with one source of its URL."""
 
     name: str
@@ -42,7 +42,7 @@ class DeclaredDestination(Entry, frozen=True):
         return AlertDestination(self.name, self.kind, url.strip())
 
 
-class DeclaredRule(Entry, frozen=True):
+class DeclaredRule(YamlMapping, frozen=True):
     """A rule. The keys are the options of ``millstream alert create``."""
 
     name: str
@@ -103,7 +103,7 @@ class DeclaredRule(Entry, frozen=True):
         )
 
 
-class RuleFile(Entry, frozen=True):
+class RuleFile(YamlMapping, frozen=True):
     """Rules and destinations. ``source`` identifies the file for pruning."""
 
     source: str = ""

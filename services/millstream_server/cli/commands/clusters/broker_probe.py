@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 _THREADS_MAX = 32
 
 
-class Probe(NamedTuple):
+class BrokerProbe(NamedTuple):
     """The problems that the requests revealed."""
 
     #: Why a broker rejects writes, by node ID.
@@ -19,7 +19,7 @@ class Probe(NamedTuple):
     silent_ids: frozenset[int]
 
 
-def probe_brokers(admin: "Admin", nodes: Iterable[Mapping[str, Any]]) -> Probe:
+def probe_brokers(admin: "Admin", nodes: Iterable[Mapping[str, Any]]) -> BrokerProbe:
     """Probe the running brokers among these nodes, except those that lack the client's listener.
     The requests run concurrently, because one to a silent broker takes the whole timeout."""
     from millstream import MillstreamError, TimedOutError
@@ -49,4 +49,4 @@ def probe_brokers(admin: "Admin", nodes: Iterable[Mapping[str, Any]]) -> Probe:
                     disk_problems[node_id] = reason
     finally:
         pool.shutdown(wait=False, cancel_futures=True)  # Ctrl-C must not wait for the requests.
-    return Probe(disk_problems, frozenset(silent_ids))
+    return BrokerProbe(disk_problems, frozenset(silent_ids))

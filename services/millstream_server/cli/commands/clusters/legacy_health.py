@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import target_ids
-from millstream_server.cli.commands.clusters.broker_probe import Probe
+from millstream_server.cli.commands.clusters.broker_probe import BrokerProbe
 from millstream_server.cli.commands.clusters.health_assessment import Assessment, findings_of
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 _ADVICE = (": run `millstream ", "has two voters", "missing the listener", "share a host")
 
 
-def assess_locally(admin: "Admin", probe: Probe) -> Assessment:
+def assess_locally(admin: "Admin", probe: BrokerProbe) -> Assessment:
     """Apply the broker's rules to the facts that a client can collect."""
     facts = _with_quorum(_metadata_facts(admin, probe), admin)
     return Assessment(tuple(find_problems(facts)), counts_of(facts)._asdict())
 
 
-def complete(health: "ClusterHealth", admin: "Admin", probe: Probe) -> Assessment:
+def complete(health: "ClusterHealth", admin: "Admin", probe: BrokerProbe) -> Assessment:
     """Add the counts and the advisory marks to the response of a 0.3.0 broker."""
     marked = (
         replace(finding, advisory=True)
@@ -45,7 +45,7 @@ def complete(health: "ClusterHealth", admin: "Admin", probe: Probe) -> Assessmen
     return Assessment(findings_of(marked, probe.silent_ids), counts._asdict())
 
 
-def _metadata_facts(admin: "Admin", probe: Probe) -> ClusterFacts:
+def _metadata_facts(admin: "Admin", probe: BrokerProbe) -> ClusterFacts:
     """Describe the nodes and the partitions."""
     cluster = admin.describe_cluster()
     nodes = [

@@ -34,7 +34,7 @@ _WAIT_PERIOD_S = 0.5
 _REPORT_PERIOD_S = 10.0
 
 
-class _Brokers:
+class _KnownBrokers:
     """The brokers of the cluster, as of the last ``refresh``."""
 
     def __init__(self, admin: Any) -> None:
@@ -88,7 +88,7 @@ def replicate(
     with invocation.admin() as admin:
         if principal := gateway.restricted_principal(admin):
             output.note(f"only the topics that {principal} may describe are replicated")
-        brokers = _Brokers(admin)
+        brokers = _KnownBrokers(admin)
         plan = _plan(admin, brokers, factor)
         if plan.targets:
             verb = "would raise" if invocation.dry_run else "raising"
@@ -131,7 +131,7 @@ def replicate(
         )
 
 
-def _nothing_to_raise(plan: ReplicationPlan, brokers: _Brokers) -> str:
+def _nothing_to_raise(plan: ReplicationPlan, brokers: _KnownBrokers) -> str:
     if len(brokers.all) == 1:
         return (
             "Only one broker is registered, so no topic can get more replicas. Add brokers, and "
@@ -141,7 +141,7 @@ def _nothing_to_raise(plan: ReplicationPlan, brokers: _Brokers) -> str:
     return f"Every topic already has {replicas}."
 
 
-def _plan(admin: Any, brokers: _Brokers, factor: int | None) -> ReplicationPlan:
+def _plan(admin: Any, brokers: _KnownBrokers, factor: int | None) -> ReplicationPlan:
     return plan_replication(
         gateway.target_replicas(admin),
         gateway.reassignments(admin, ())["reassignments"],
@@ -152,7 +152,7 @@ def _plan(admin: Any, brokers: _Brokers, factor: int | None) -> ReplicationPlan:
 
 
 def _carry_out(
-    invocation: Invocation, admin: Any, brokers: _Brokers, plan: ReplicationPlan
+    invocation: Invocation, admin: Any, brokers: _KnownBrokers, plan: ReplicationPlan
 ) -> ReplicationPlan:
     """Start the reassignments in batches, wait until they have ended, and return what was done.
 
@@ -191,7 +191,7 @@ def _carry_out(
 
 
 def _start_batch(
-    admin: Any, brokers: _Brokers, done: ReplicationPlan, count: int
+    admin: Any, brokers: _KnownBrokers, done: ReplicationPlan, count: int
 ) -> tuple[ReplicationPlan, bool]:
     """Start up to ``count`` more reassignments. Returns ``done`` with them, and whether there are
     more. Each batch has a new plan, because the cluster may have changed for hours."""

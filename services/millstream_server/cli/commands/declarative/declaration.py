@@ -16,12 +16,12 @@ from millstream_server.cli.commands.security.resources import (
     parse_resources,
 )
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.yaml_file import Entry, parse_yaml
+from millstream_server.cli.invocation.yaml_file import YamlMapping, parse_yaml
 
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
-class DeclaredTopic(Entry, frozen=True):
+class DeclaredTopic(YamlMapping, frozen=True):
     """A topic. An omitted count is 0: the default for a new topic, and any for an existing one."""
 
     name: str
@@ -54,14 +54,14 @@ class DeclaredTopic(Entry, frozen=True):
             )
 
 
-class DeclaredUser(Entry, frozen=True):
+class DeclaredUser(YamlMapping, frozen=True):
     """A user with a password."""
 
     name: str
     password_file: str
 
 
-class DeclaredAcls(Entry, frozen=True):
+class DeclaredAcls(YamlMapping, frozen=True):
     """The arguments of one ``millstream acl allow`` or ``millstream acl deny``."""
 
     user: str
@@ -98,7 +98,7 @@ class DeclaredAlerts(RuleFile, frozen=True):
     adopt: bool = False
 
 
-class Declaration(Entry, frozen=True):
+class Declaration(YamlMapping, frozen=True):
     """The topics, users, ACLs and alerts that a cluster must have."""
 
     topics: tuple[DeclaredTopic, ...] = ()

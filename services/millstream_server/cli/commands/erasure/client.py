@@ -13,7 +13,7 @@ from millstream._client.methods import Method
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1 import erasure_service_pb2_grpc as pb_grpc
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.invocation.output import ProgressBar
 
 _SERVICE = "/millstream.v1.ErasureService"
 _ERASE = Method(f"{_SERVICE}/Erase", pb.EraseRequest, pb.EraseResponse)
@@ -36,7 +36,7 @@ class ErasureClient:
         with self._output.progress("scanning", 100, "%") as bar:
             return self._thread.run(self._plan(request, bar))
 
-    async def _plan(self, request: pb.PlanErasureRequest, bar: Progress) -> pb.ErasurePlan:
+    async def _plan(self, request: pb.PlanErasureRequest, bar: ProgressBar) -> pb.ErasurePlan:
         client = self._client
         self._address = address = client.addresses.current()
         call = pb_grpc.ErasureServiceStub(client.channel(address)).PlanErasure(request)

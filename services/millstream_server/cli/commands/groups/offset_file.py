@@ -39,7 +39,7 @@ class OffsetFile:
 
 
 @dataclass(frozen=True)
-class _Entry:
+class _OffsetEntry:
     # Its line or position in the file, for messages.
     where: str
     group: str | None
@@ -50,7 +50,7 @@ class _Entry:
 
 
 @dataclass(frozen=True)
-class _Columns:
+class _ColumnIndexes:
     """The index of each column, and the number of columns."""
 
     topic: int
@@ -62,7 +62,7 @@ class _Columns:
     is_aligned: bool = False
 
 
-_WITHOUT_HEADER = {3: _Columns(0, 1, 2, None, 3), 4: _Columns(1, 2, 3, 0, 4)}
+_WITHOUT_HEADER = {3: _ColumnIndexes(0, 1, 2, None, 3), 4: _ColumnIndexes(1, 2, 3, 0, 4)}
 
 
 def parse_offsets(text: str, group: str) -> OffsetFile:
@@ -91,7 +91,7 @@ def parse_offsets(text: str, group: str) -> OffsetFile:
     return found
 
 
-def _add(offsets: dict[PartitionId, int], entry: _Entry) -> None:
+def _add(offsets: dict[PartitionId, int], entry: _OffsetEntry) -> None:
     partition = _number(entry.where, "partition", entry.partition)
     offset = _number(entry.where, "offset", entry.offset)
     earlier = offsets.setdefault((entry.topic, partition), offset)
@@ -134,7 +134,7 @@ def _yaml_documents(text: str) -> list[Any]:
         raise ValueError(f"it is not valid YAML: {' '.join(str(error).split())}") from None
 
 
-def _from_documents(items: list[Any], group: str) -> Iterator[_Entry]:
+def _from_documents(items: list[Any], group: str) -> Iterator[_OffsetEntry]:
     rows: list[tuple[str | None, Any]] = []
     for item in items:
         if isinstance(item, dict) and isinstance(item.get("offsets"), list):
@@ -146,13 +146,15 @@ def _from_documents(items: list[Any], group: str) -> Iterator[_Entry]:
     for number, (owner, row) in enumerate(rows, 1):
         try:
             offset = row["offset"] if "offset" in row else row["committedOffset"]
-            yield _Entry(f"entry {number}", owner, str(row["topic"]), row["partition"], offset)
+            yield _OffsetEntry(
+                f"entry {number}", owner, str(row["topic"]), row["partition"], offset
+            )
         except (KeyError, TypeError):
             shown = json.dumps(row, default=str)
             raise ValueError(f"{shown} has no topic, partition and offset") from None
 
 
-def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
+def _from_lines(text: str, notes: list[str]) -> Iterator[_OffsetEntry]:
     lines = [
         (f"line {number}", line)
         for number, line in enumerate(text.splitlines(), 1)
@@ -179,7 +181,7 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
             raise ValueError(f"{where} is not {shape}: {line.strip()!r}")
         partition, offset = cells[columns.partition], cells[columns.offset]
         has_no_offset = offset == "-" or (not offset and _WHOLE_NUMBER.fullmatch(partition))
-        yield _Entry(
+        yield _OffsetEntry(
             where,
             None if columns.group is None else cells[columns.group],
             cells[columns.topic],
@@ -214,7 +216,7 @@ def _is_row(line: str) -> bool:
     )
 
 
-def _row_cells(line: str, header: _Columns | None, keep: int) -> list[str]:
+def _row_cells(line: str, header: _ColumnIndexes | None, keep: int) -> list[str]:
     """Split a row into cells. A row of an aligned table is split only at spaces, because a cell
     such as an IPv6 address or a client ID may contain delimiters."""
     if header is not None and header.is_aligned:
@@ -224,7 +226,7 @@ def _row_cells(line: str, header: _Columns | None, keep: int) -> list[str]:
     return _cells(line, keep)
 
 
-def _fits(cells: list[str], columns: _Columns) -> bool:
+def _fits(cells: list[str], columns: _ColumnIndexes) -> bool:
     needed = max(columns.topic, columns.partition, columns.offset, columns.group or 0)
     # In a table with a header that is aligned with spaces, a note may take several cells.
     has_note = columns.is_aligned and columns.count > needed + 1
@@ -235,7 +237,7 @@ def _fits(cells: list[str], columns: _Columns) -> bool:
     )
 
 
-def _header(where: str, line: str) -> _Columns | None:
+def _header(where: str, line: str) -> _ColumnIndexes | None:
     """Return the columns that a header names, or None for any other line. Raises ValueError."""
     # Titles in a table that is aligned with spaces may contain single spaces.
     is_aligned = not _delimiter(line)
@@ -251,7 +253,7 @@ def _header(where: str, line: str) -> _Columns | None:
         return None
     if offset is None:
         raise ValueError(f"the header in {where} has no column named offset")
-    return _Columns(topic, partition, offset, index(_GROUP_TITLES), len(titles), is_aligned)
+    return _ColumnIndexes(topic, partition, offset, index(_GROUP_TITLES), len(titles), is_aligned)
 
 
 def _delimiter(line: str) -> str:

@@ -15,7 +15,7 @@ from millstream import (
 )
 from millstream._search.results import attach_line
 from millstream_server.cli.commands.logs.hit_writers import Group
-from millstream_server.cli.commands.logs.session import Session
+from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
 
@@ -28,7 +28,7 @@ _SKIPPED_MAX = 300
 
 
 @dataclass
-class Window:
+class ContextWindow:
     """A range of offsets around one or more hits of a partition."""
 
     partition: TopicPartition
@@ -40,15 +40,15 @@ class Window:
     rank: int
 
 
-def windows_around(hits: Sequence[SearchHit], distance: int) -> list[Window]:
+def windows_around(hits: Sequence[SearchHit], distance: int) -> list[ContextWindow]:
     """Return the offsets within ``distance`` of the hits. Windows that overlap or touch are merged.
     They are sorted by their first hit."""
-    windows: list[Window] = []
+    windows: list[ContextWindow] = []
     for rank, hit in sorted(enumerate(hits), key=lambda ranked: ranked[1][:3]):
         partition = TopicPartition(hit.topic, hit.partition)
         start, end = max(0, hit.offset - distance), hit.offset + distance + 1
         if not windows or windows[-1].partition != partition or windows[-1].end < start:
-            windows.append(Window(partition, start, end, [], rank))
+            windows.append(ContextWindow(partition, start, end, [], rank))
         window = windows[-1]
         window.end, window.rank = end, min(window.rank, rank)
         window.hits.append(hit)
@@ -56,7 +56,7 @@ def windows_around(hits: Sequence[SearchHit], distance: int) -> list[Window]:
 
 
 def groups_around(
-    session: Session, hits: Sequence[SearchHit], distance: int, *, newest_first: bool
+    session: SearchSession, hits: Sequence[SearchHit], distance: int, *, newest_first: bool
 ) -> Iterator[list[Group]]:
     """Yield the hits with their neighbors, several groups at a time. If the neighbors cannot be
     read, the session reports that, and the group has only its hits."""
@@ -65,7 +65,7 @@ def groups_around(
     with session.invocation.without_commits().consumer(_SETTINGS) as consumer:
         # An outage of the archive must not hold back the hits.
         consumer._client._core.fetcher.retries_storage_errors = False
-        reader = _Reader(session, consumer)
+        reader = _ContextReader(session, consumer)
         for first in range(0, len(windows), _GROUPS_PER_WRITE):
             some = windows[first : first + _GROUPS_PER_WRITE]
             by_position = sorted(some, key=attrgetter("partition", "start"))
@@ -79,10 +79,10 @@ def interpreted(record: SearchHit) -> SearchHit:
     return attach_line(record, interpret(line, record.timestamp_ms))
 
 
-class _Reader:
+class _ContextReader:
     """Reads windows with one consumer."""
 
-    def __init__(self, session: Session, consumer: Consumer) -> None:
+    def __init__(self, session: SearchSession, consumer: Consumer) -> None:
         self._session = session
         self._consumer = consumer
         self._partition: TopicPartition | None = None
@@ -91,7 +91,7 @@ class _Reader:
         self._position: int | None = None
         self._failed: set[TopicPartition] = set()
 
-    def group(self, window: Window) -> Group:
+    def group(self, window: ContextWindow) -> Group:
         """Return the records of a window, in the order of their offsets."""
         records = {hit.offset: (hit, True) for hit in window.hits}
         try:
@@ -106,7 +106,7 @@ class _Reader:
             )
         return [records[offset] for offset in sorted(records)]
 
-    def _read(self, window: Window) -> Iterator[ConsumerRecord]:
+    def _read(self, window: ContextWindow) -> Iterator[ConsumerRecord]:
         consumer, partition = self._consumer, window.partition
         if partition != self._partition:
             self._offsets = range(

@@ -18,18 +18,18 @@ from millstream_server.cli.commands.logs.rendering.counts import (
     with_statistics,
 )
 from millstream_server.cli.commands.logs.rendering.json_lines import json_lines
-from millstream_server.cli.commands.logs.rendering.local_time import Buckets
+from millstream_server.cli.commands.logs.rendering.local_time import LocalTimeBuckets
 from millstream_server.cli.commands.logs.rendering.statistics import (
     estimates_note,
     statistics_table,
 )
-from millstream_server.cli.commands.logs.session import Session
+from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.search.grouping.series import series_of
 
 
 @dataclass(frozen=True)
-class Grouping:
+class CountOptions:
     """The hits to count, and how they are grouped."""
 
     since_ms: int | None
@@ -43,14 +43,14 @@ class Grouping:
     top_by: str = "count"
 
 
-def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -> None:
+def print_counts(session: SearchSession, grouping: CountOptions, form: str, now_ms: int) -> None:
     """Count the hits, and print a chart or JSON lines."""
     screen, since_ms, fields = session.screen, grouping.since_ms, grouping.fields
     last_ms = now_ms if grouping.until_ms is None else min(now_ms, grouping.until_ms - 1)
     buckets = None
     if grouping.interval_ms:
-        buckets = Buckets.covering(grouping.interval_ms, since_ms, last_ms)
-    searches = _Searches(session, grouping)
+        buckets = LocalTimeBuckets.covering(grouping.interval_ms, since_ms, last_ms)
+    searches = _CountSearches(session, grouping)
     steps = searches.steps(buckets)
     counts = (with_statistics if grouping.stats else in_buckets)(steps, buckets)
     lines, progress = lines_per_bucket(steps, buckets), searches.progresses[0]
@@ -66,7 +66,7 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
             screen.note(note)
     elif counts and buckets is not None:
         if searches.cut:  # Some buckets may have only omitted values.
-            totals = _Searches(session, replace(grouping, fields=(), top=None)).steps(buckets)
+            totals = _CountSearches(session, replace(grouping, fields=(), top=None)).steps(buckets)
             lines = Counter({**lines_per_bucket(totals, buckets), **lines})
         numbers = _bucket_numbers(lines, buckets, since_ms, last_ms)
         screen.write_rows(chart_over_time(counts, lines, buckets, numbers, screen.width))
@@ -86,18 +86,18 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
     session.progress = replace(progress, failures=session.progress.failures, warnings=warnings)
 
 
-class _Searches:
+class _CountSearches:
     """The searches of one count. Only the first covers the whole time range, so it selects the top
     values, and only its hints apply to the result."""
 
-    def __init__(self, session: Session, grouping: Grouping) -> None:
+    def __init__(self, session: SearchSession, grouping: CountOptions) -> None:
         self._session = session
         self._grouping = grouping
         self._top_series: set[str] = set()
         self.progresses: list[SearchProgress] = []
         self.cut: SearchCut | None = None
 
-    def steps(self, buckets: Buckets | None) -> list[Step]:
+    def steps(self, buckets: LocalTimeBuckets | None) -> list[Step]:
         """Return the groups of the whole time range."""
         since_ms, until_ms = self._grouping.since_ms, self._grouping.until_ms
         if buckets is None:
@@ -141,7 +141,7 @@ class _Searches:
 
 
 def _bucket_numbers(
-    lines: Counter[int], buckets: Buckets, since_ms: int | None, last_ms: int
+    lines: Counter[int], buckets: LocalTimeBuckets, since_ms: int | None, last_ms: int
 ) -> range:
     """Return the buckets of the time range. Without a start, they span only the hits."""
     numbers = list(lines)

@@ -4,7 +4,7 @@ from millstream import MillstreamError, SearchHit
 from millstream_server.cli.admin.gateway import restricted_principal
 from millstream_server.cli.commands.logs.hit_writers import line_writer
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
-from millstream_server.cli.commands.logs.session import Session
+from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
@@ -12,7 +12,7 @@ from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 _CLOCK_SKEW_MS = 2000
 
 
-def follow(session: Session, form: str, since_ms: int | None, last: int | None) -> None:
+def follow(session: SearchSession, form: str, since_ms: int | None, last: int | None) -> None:
     """Print the ``last`` hits since a time, and then new hits until the command is interrupted."""
     writer = line_writer(session.screen, form)
     pages = session.pages(
@@ -57,7 +57,7 @@ def follow(session: Session, form: str, since_ms: int | None, last: int | None) 
                 session.screen.hint(warning)
 
 
-def _note_future(session: Session, newest: SearchHit) -> None:
+def _note_future(session: SearchSession, newest: SearchHit) -> None:
     session.screen.note(
         f"The lines above are dated in the future, up to {describe_time(newest.timestamp_ms)}. "
         "Check the clock and the time zone of their sender."
@@ -65,14 +65,14 @@ def _note_future(session: Session, newest: SearchHit) -> None:
 
 
 def _newest_between(
-    session: Session, form: str, since_ms: int | None, until_ms: int, limit: int
+    session: SearchSession, form: str, since_ms: int | None, until_ms: int, limit: int
 ) -> list[SearchHit]:
     """Return the newest hits of a time range, beginning with the newest."""
     if since_ms is not None and since_ms >= until_ms:
         return []
     # Unlike a search that follows, this search rejects a pattern that matches no topic yet.
     topics = list(filter(session.can_read, session.topics))
-    second = Session(session.invocation, session.screen, topics, session.query)
+    second = SearchSession(session.invocation, session.screen, topics, session.query)
     hit_lists = second.hit_lists(
         since=since_ms,
         until=until_ms,
@@ -86,7 +86,7 @@ def _newest_between(
     return hits
 
 
-def _note_waiting(session: Session) -> None:
+def _note_waiting(session: SearchSession) -> None:
     """Explain why the output is empty, and name each pattern that matches no topic."""
     patterns = list(filter(is_pattern, session.topics))
     has_partitions = session.progress.partitions_total > 0

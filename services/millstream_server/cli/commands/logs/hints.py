@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from millstream import MillstreamError
 from millstream_server.cli.commands.logs.rendering.notes import no_hits
-from millstream_server.cli.commands.logs.session import Session
+from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished
 from millstream_server.runtime.text.topic_patterns import matching
 
@@ -38,7 +38,7 @@ def counting_hints(query: str, stats: Sequence[str], empty_fields: Sequence[str]
         )
 
 
-def conclude(session: Session, arguments: Sequence[str]) -> None:
+def conclude(session: SearchSession, arguments: Sequence[str]) -> None:
     """Print the hints for a finished search. Raises Finished if it is incomplete or has no hits."""
     if not session.hits and session.screen.is_terminal:
         session.screen.note(no_hits(session.topics, session.progress))
@@ -48,7 +48,7 @@ def conclude(session: Session, arguments: Sequence[str]) -> None:
         raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
 
 
-def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
+def hints_after(session: SearchSession, arguments: Sequence[str]) -> Iterator[str]:
     """Yield the hints for a finished search, whose query consists of these arguments."""
     yield from session.progress.transaction_hints
     if session.hits:
@@ -66,7 +66,7 @@ def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
         yield f"{topics[0]} was searched as text. Separate topics with commas: {together}"
 
 
-def _topics_among(session: Session, arguments: Sequence[str]) -> list[str]:
+def _topics_among(session: SearchSession, arguments: Sequence[str]) -> list[str]:
     """Return the arguments that select a topic which the search did not cover."""
     words = list(filter(_TOPIC.fullmatch, arguments))
     if not words:

@@ -9,7 +9,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from millstream import SearchCount
-from millstream_server.cli.commands.logs.rendering.local_time import Buckets, local
+from millstream_server.cli.commands.logs.rendering.local_time import LocalTimeBuckets, local
 
 
 class Period(NamedTuple):
@@ -22,7 +22,7 @@ class Period(NamedTuple):
 
 def local_counts(
     count: Callable[[Period], Sequence[SearchCount]],
-    buckets: Buckets,
+    buckets: LocalTimeBuckets,
     since_ms: int | None,
     until_ms: int | None,
 ) -> Iterator[tuple[int, SearchCount]]:
@@ -47,7 +47,7 @@ def local_counts(
 def in_whole_buckets(
     steps: Iterable[tuple[int, SearchCount]],
     count: Callable[[int, int], Sequence[SearchCount]],
-    buckets: Buckets,
+    buckets: LocalTimeBuckets,
     until_ms: int | None,
 ) -> Iterator[tuple[int, SearchCount]]:
     """Count each bucket again that ``local_counts`` has divided, such as a day of 25 hours, because
@@ -63,7 +63,7 @@ def in_whole_buckets(
             yield from ((start_ms, group) for group in groups)
 
 
-def _times_ms(group: SearchCount, period: Period, buckets: Buckets) -> range:
+def _times_ms(group: SearchCount, period: Period, buckets: LocalTimeBuckets) -> range:
     assert group.bucket_start_ms is not None
     start_ms, end_ms = group.bucket_start_ms, group.bucket_start_ms + buckets.interval_ms
     return range(
@@ -72,7 +72,7 @@ def _times_ms(group: SearchCount, period: Period, buckets: Buckets) -> range:
     )
 
 
-def _is_aligned(times_ms: range, buckets: Buckets) -> bool:
+def _is_aligned(times_ms: range, buckets: LocalTimeBuckets) -> bool:
     """True if the times lie within one local bucket, or have no local time."""
     if buckets.number_of(times_ms.start) == buckets.number_of(times_ms.stop - 1):
         return True

@@ -152,9 +152,9 @@ def search(
     with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
         if counts:
             from millstream._search.request import statistic_names
-            from millstream_server.cli.commands.logs.counting import Grouping, print_counts
+            from millstream_server.cli.commands.logs.counting import CountOptions, print_counts
 
-            grouping = Grouping(
+            grouping = CountOptions(
                 since_ms,
                 until_ms,
                 fields=[name.strip() for names in count_by or () for name in names.split(",")],
@@ -166,9 +166,9 @@ def search(
             )
             print_counts(session, grouping, form, start_ms)
         else:
-            from millstream_server.cli.commands.logs.searching import Selection, print_hits
+            from millstream_server.cli.commands.logs.searching import HitSelection, print_hits
 
-            selection = Selection(
+            selection = HitSelection(
                 since_ms,
                 until_ms,
                 limit=_HITS_SHOWN if has_default_limit else last or first,

@@ -7,14 +7,14 @@ from itertools import chain
 from millstream import SearchHit
 from millstream_server.cli.commands.logs.hit_writers import HitWriter, line_writer
 from millstream_server.cli.commands.logs.rendering.local_time import describe_time
-from millstream_server.cli.commands.logs.session import Session
+from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.runtime.text.quantities import counted
 
 _HITS_PER_WRITE = 1000
 
 
 @dataclass(frozen=True)
-class Selection:
+class HitSelection:
     """The hits to print, and their order."""
 
     since_ms: int | None
@@ -27,7 +27,7 @@ class Selection:
     newest_first: bool
 
 
-def print_hits(session: Session, selection: Selection, form: str, context: int) -> None:
+def print_hits(session: SearchSession, selection: HitSelection, form: str, context: int) -> None:
     """Search, and print the hits with ``context`` records before and after each."""
     hit_lists = _hit_lists(session, selection, form)
     if form == "parquet":
@@ -58,7 +58,9 @@ def _write_all(writer: HitWriter, hit_lists: Iterable[Sequence[SearchHit]]) -> N
         writer.write(hits)
 
 
-def _hit_lists(session: Session, selection: Selection, form: str) -> Iterator[list[SearchHit]]:
+def _hit_lists(
+    session: SearchSession, selection: HitSelection, form: str
+) -> Iterator[list[SearchHit]]:
     """Yield the hits in the order in which they are printed."""
     limit = selection.limit
     backwards = selection.newest_first if limit is None else selection.keeps_newest

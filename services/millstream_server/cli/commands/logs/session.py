@@ -24,7 +24,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 T = TypeVar("T")
 
 
-class Session:
+class SearchSession:
     """The topics and the query of a command, and the progress of its search."""
 
     def __init__(
@@ -136,9 +136,9 @@ class Session:
 @contextmanager
 def open_session(
     invocation: Invocation, screen: Screen, topics: Sequence[str], query: str
-) -> Iterator[Session]:
+) -> Iterator[SearchSession]:
     """Provide a session, and clean up the terminal however the command stops."""
-    session = Session(invocation, screen, topics, query)
+    session = SearchSession(invocation, screen, topics, query)
     with _showing_outages(invocation, screen):
         try:
             yield session

@@ -22,7 +22,7 @@ from millstream_server.cli.invocation.failures import (
     UsageError,
 )
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.output import Column, Progress, Table
+from millstream_server.cli.invocation.output import Column, ProgressBar, Table
 from millstream_server.cli.records.record_columns import columns_of
 from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
@@ -220,7 +220,7 @@ def verify(
 
 
 def _verify_file(
-    path: str, decode: bool, compacted: bool, progress: Progress, before: int
+    path: str, decode: bool, compacted: bool, progress: ProgressBar, before: int
 ) -> dict[str, Any]:
     batches = records = count = 0
     first: int | None = None

@@ -181,7 +181,7 @@ def _up_embedded(
     secured: SecuredFolder | None,
     held: ExitStack,
 ) -> None:
-    from millstream_server.cli.commands.nodes.local.announcement import Announcement
+    from millstream_server.cli.commands.nodes.local.announcement import StartAnnouncement
     from millstream_server.cli.commands.nodes.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
     from millstream_server.runtime.network.addresses import own_address, split_address
@@ -230,7 +230,7 @@ def _up_embedded(
         flags["cluster.id"] = _secure_embedded(secured, node, addresses)
         loaded = load_node_config(config_path, os.environ, flags)
     _note_syslog(invocation, node, [_syslog_listeners(node, 0)])
-    announcement = Announcement(
+    announcement = StartAnnouncement(
         invocation.output,
         address,
         str(folder),

@@ -5,8 +5,10 @@ import os
 import select
 import stat
 import sys
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, BinaryIO
+
+from millstream_server.runtime.text.text_files import MARK_BYTES_MAX, marked_encoding
 
 _WAIT_S = 0.25
 
@@ -46,7 +48,7 @@ class InputSource(io.RawIOBase):
         self.is_abandoned = True
 
     def readinto(self, buffer: Any) -> int | None:
-        """See ``io.RawIOBase``."""
+        """Call ``on_wait``, wait for input, and read it into the buffer."""
         self.on_wait()
         if self.size is None and sys.platform != "win32":  # Windows can only select sockets.
             while not (self.is_abandoned or select.select([self._file], [], [], _WAIT_S)[0]):
@@ -56,14 +58,45 @@ class InputSource(io.RawIOBase):
         return count
 
     def readable(self) -> bool:
-        """See ``io.RawIOBase``."""
+        """Return True, as ``io.BufferedReader`` requires."""
         return True
 
     def isatty(self) -> bool:
-        """See ``io.RawIOBase``."""
+        """Return True if the input is a terminal."""
         return self._file.isatty()
 
     def close(self) -> None:
         """Close the file. stdin stays open."""
         self._file.close()
         super().close()
+
+
+class TextInput:
+    """The lines of a file or a pipe. Text with a byte-order mark is converted to plain UTF-8."""
+
+    def __init__(self, file: BinaryIO, *, raw: bool) -> None:
+        """With ``raw``, the input is never converted."""
+        self._file = file
+        head = b"" if raw else file.peek(MARK_BYTES_MAX)  # type: ignore[attr-defined]
+        found = marked_encoding(head)
+        # A note for the user about the conversion; empty if the input is unchanged.
+        self.note = ""
+        self._encoding = ""
+        if found is not None:
+            encoding, size = found
+            file.read(size)
+            if encoding == "utf-8":
+                self.note = "removed the byte-order mark at the start; --raw keeps it"
+            else:
+                self._encoding = encoding
+                self.note = (
+                    f"the input is {encoding[:6].upper()}, sent as UTF-8; --raw sends it unchanged"
+                    "; for a log file, use `millstream ship`"
+                )
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Iterate over the lines with their line endings. Raises ValueError if decoding fails."""
+        if not self._encoding:
+            return iter(self._file)
+        text = io.TextIOWrapper(self._file, encoding=self._encoding, newline="\n")
+        return map(str.encode, text)

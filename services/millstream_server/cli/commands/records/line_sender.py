@@ -31,7 +31,7 @@ from millstream_server.cli.invocation.failures import (
     sentence_of,
 )
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.invocation.output import ProgressBar
 
 # Records never expire, and a quiet topic's metadata is kept, because buffering requires it.
 _PIPE_SETTINGS = dict.fromkeys(("delivery.timeout.ms", "metadata.max.age.ms"), 2**53)
@@ -147,7 +147,7 @@ class LineSender:
         self,
         lines: Iterable[bytes],
         read: Callable[[bytes], dict[str, Any] | None],
-        progress: Progress,
+        progress: ProgressBar,
     ) -> None:
         """Send every line, then wait for all results. ``read`` converts a line to the arguments of
         ``send``, or to None if it holds no record. A line that is invalid or too large is counted

@@ -10,17 +10,16 @@ import typer
 
 from millstream_server.cli.commands.records.graceful_stop import GracefulStop
 from millstream_server.cli.commands.records.input_advice import with_advice
-from millstream_server.cli.commands.records.input_source import InputSource
+from millstream_server.cli.commands.records.input_source import InputSource, TextInput
 from millstream_server.cli.commands.records.record_input import (
     JsonReader,
     LineReader,
     parse_headers,
 )
-from millstream_server.cli.commands.records.text_input import TextInput
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
-from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.invocation.output import ProgressBar
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.record_format import unescape
 from millstream_server.logs.entries.decompression import compression_of
@@ -190,7 +189,7 @@ def _reject_compressed_file(path: str, topic: str) -> None:
 
 def _progress(
     invocation: Invocation, topic: str, source: InputSource
-) -> AbstractContextManager[Progress]:
+) -> AbstractContextManager[ProgressBar]:
     if source.isatty():  # a progress bar would overwrite the user's typing
-        return nullcontext(Progress(None, None))
+        return nullcontext(ProgressBar(None, None))
     return invocation.output.progress(f"sending to {topic}", source.size, "bytes")

@@ -17,7 +17,7 @@ from millstream_server.cli.commands.security.resources import (
     EVERYONE,
     OPERATIONS,
     USER_PREFIX,
-    Resource,
+    AclResource,
     check_applies,
     parse_operations,
     parse_principal,
@@ -325,7 +325,7 @@ def check(
         raise Finished(EXIT_FAILED)
 
 
-def _acls_for(admin: "Admin", resources: Sequence[Resource]) -> list["Acl"]:
+def _acls_for(admin: "Admin", resources: Sequence[AclResource]) -> list["Acl"]:
     """Return the ACLs that can apply to any of the resources."""
     from millstream import AclFilter
 
@@ -346,7 +346,7 @@ def _add(
     permission: str,
     user: str,
     operations: Sequence[str],
-    resources: Sequence[Resource],
+    resources: Sequence[AclResource],
     host: str | None,
 ) -> None:
     from millstream import Acl, AclFilter
@@ -373,7 +373,7 @@ def _add(
     warn_if_unenforced(output, mode)
 
 
-def _applicable(operations: Sequence[str], resources: Sequence[Resource]) -> list[str]:
+def _applicable(operations: Sequence[str], resources: Sequence[AclResource]) -> list[str]:
     """Parse operations that must exist for all the resources. Raises UsageError."""
     names = parse_operations(operations)
     if not resources:

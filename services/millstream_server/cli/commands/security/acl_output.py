@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin.documents import document
-from millstream_server.cli.commands.security.resources import Resource
+from millstream_server.cli.commands.security.resources import AclResource
 from millstream_server.cli.invocation.output import Column, Output, Table
 
 if TYPE_CHECKING:
@@ -15,9 +15,9 @@ _COLUMNS = tuple(
 )
 
 
-def resource_of(acl: "Acl") -> Resource:
+def resource_of(acl: "Acl") -> AclResource:
     """Return the resource that an ACL applies to."""
-    return Resource(acl.resource_type, acl.resource_name, acl.pattern_type)
+    return AclResource(acl.resource_type, acl.resource_name, acl.pattern_type)
 
 
 def show_acls(output: Output, acls: Sequence["Acl"], empty: str = "") -> None:

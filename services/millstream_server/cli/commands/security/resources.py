@@ -24,7 +24,7 @@ _SEPARATORS = (".", "_", "-")
 _REGEX_SYNTAX = re.compile(r"[\\^$|+?()\[\]]")
 
 
-class Resource(NamedTuple):
+class AclResource(NamedTuple):
     """The resource fields of an ACL, in the order of ``millstream.Acl``."""
 
     type: str
@@ -39,7 +39,7 @@ class Resource(NamedTuple):
     @property
     def is_log_topics(self) -> bool:
         """True for ``@logs``, whose topics only the cluster knows."""
-        return self == Resource("TOPIC", LOG_TOPICS)
+        return self == AclResource("TOPIC", LOG_TOPICS)
 
     @property
     def typed_name(self) -> str:
@@ -66,11 +66,11 @@ class Resource(NamedTuple):
             )
         return ""
 
-    def overlaps(self, other: "Resource") -> bool:
+    def overlaps(self, other: "AclResource") -> bool:
         """Return True if some name matches both."""
         return self.type == other.type and (self._includes(other) or other._includes(self))
 
-    def _includes(self, other: "Resource") -> bool:
+    def _includes(self, other: "AclResource") -> bool:
         if self.pattern_type == "PREFIXED":
             return other.name.startswith(self.name)
         return self.name in ("*", other.name)
@@ -81,13 +81,13 @@ class Resource(NamedTuple):
         return f"{_noun(self.type)} {self.typed_name}"
 
 
-CLUSTER = Resource("CLUSTER", "kafka-cluster")
+CLUSTER = AclResource("CLUSTER", "kafka-cluster")
 
 
-def parse_resource(kind: str, text: str) -> Resource:
+def parse_resource(kind: str, text: str) -> AclResource:
     """Parse a name, a prefix followed by ``*``, or ``*`` alone. Raises UsageError."""
     if text == "*":
-        return Resource(kind, text)
+        return AclResource(kind, text)
     name = text.removesuffix("*")
     if not name:
         raise UsageError(f"the {_noun(kind)} name is empty")
@@ -97,14 +97,14 @@ def parse_resource(kind: str, text: str) -> Resource:
             "'logs.*'"
         )
     if kind == "TOPIC" and text == LOG_TOPICS:
-        return Resource(kind, text)
+        return AclResource(kind, text)
     if kind == "TOPIC" and not _TOPIC_NAME.fullmatch(name):
         raise UsageError(
             f"{text!r} matches no topic: use letters, digits, '.', '_' and '-', optionally "
             f"followed by *, or {LOG_TOPICS} for all log topics, and repeat the option for several "
             "topics"
         )
-    return Resource(kind, name, "LITERAL" if name == text else "PREFIXED")
+    return AclResource(kind, name, "LITERAL" if name == text else "PREFIXED")
 
 
 def parse_resources(
@@ -112,7 +112,7 @@ def parse_resources(
     groups: Sequence[str] | None,
     transactional_ids: Sequence[str] | None,
     cluster: bool,
-) -> list[Resource]:
+) -> list[AclResource]:
     """Parse the values of --topic, --group, --transactional-id and --cluster. Raises UsageError."""
     return [
         *(parse_resource("TOPIC", topic) for topic in topics or ()),
@@ -146,7 +146,7 @@ def parse_operations(texts: Iterable[str]) -> list[str]:
     return found
 
 
-def check_applies(operation: str, resource: Resource) -> None:
+def check_applies(operation: str, resource: AclResource) -> None:
     """Raise UsageError if the operation does not exist for the type of the resource."""
     known = _OPERATIONS_BY_TYPE[resource.type]
     if operation not in known:

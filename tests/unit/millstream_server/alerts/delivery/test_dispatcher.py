@@ -21,7 +21,7 @@ from tests.waiting import until
 FIRING, RESOLVED = notification(), notification(status="resolved")
 
 
-class Deliveries(dispatcher.Dispatcher):
+class Deliveries(dispatcher.NotificationDispatcher):
     def __init__(self):
         self.destinations, self.outcomes, self.clock = {}, [], ManualClock()
         self.loop = asyncio.get_running_loop()
@@ -141,7 +141,7 @@ async def test_a_private_ca_is_trusted_once_its_file_has_it(tmp_path, monkeypatc
     authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(tls)
     path = tmp_path / "ca.pem"
-    send = sender.Sender(str(path)).send_test
+    send = sender.NotificationSender(str(path)).send_test
     with Webhook(tls) as webhook:
         arguments = Destination(name="team", kind="webhook", url=webhook.url), "c1", TIME_MS
         assert "cannot use alerts.ca.file" in await send(*arguments)

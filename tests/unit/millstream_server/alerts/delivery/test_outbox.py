@@ -10,7 +10,7 @@ from millstream_server.alerts.delivery.outbox import (
     DROP_REPORT_MS,
     HOLD_MS_MAX,
     PENDING_MAX,
-    Outbox,
+    NotificationOutbox,
 )
 from millstream_server.runtime.system.backoff import Backoff
 from tests.fakes.notifications import TIME_MS, notification
@@ -19,7 +19,7 @@ FIRING, RESOLVED, OTHER = notification(), notification(status="resolved"), notif
 
 
 def outbox_with(*notifications):
-    outbox = Outbox("team", Backoff(1000, 30_000, Random(1)))
+    outbox = NotificationOutbox("team", Backoff(1000, 30_000, Random(1)))
     for queued in notifications:
         assert outbox.add(queued, 0) == []
     return outbox

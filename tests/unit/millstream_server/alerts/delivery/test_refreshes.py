@@ -1,6 +1,10 @@
 """Refreshes keep an Alertmanager up to date, and never revert a transition."""
 
-from millstream_server.alerts.delivery.refreshes import PERIOD_MS, RESOLVED_RETENTION_MS, Refreshes
+from millstream_server.alerts.delivery.refreshes import (
+    PERIOD_MS,
+    RESOLVED_RETENTION_MS,
+    RefreshSchedule,
+)
 from tests.fakes.notifications import notification
 
 FIRING, RESOLVED = notification(), notification(status="resolved")
@@ -12,14 +16,14 @@ def round_of(refreshes, now_ms, *firing, pending=()):
 
 
 def test_a_firing_alert_is_sent_once_in_each_period_with_its_samples():
-    refreshes, current = Refreshes(), notification(samples=())
+    refreshes, current = RefreshSchedule(), notification(samples=())
     refreshes.note(FIRING, 0)
     rounds = [round_of(refreshes, now_ms, current) for now_ms in (0, 1, PERIOD_MS)]
     assert rounds == [[FIRING], [], [FIRING]]
 
 
 def test_a_resolution_cancels_a_planned_refresh_and_is_repeated_for_a_while():
-    refreshes = Refreshes()
+    refreshes = RefreshSchedule()
     refreshes.plan([FIRING], (), 0)
     refreshes.note(RESOLVED, 0)
     assert refreshes.take(10) == []
@@ -29,11 +33,11 @@ def test_a_resolution_cancels_a_planned_refresh_and_is_repeated_for_a_while():
 
 
 def test_an_alert_that_fires_again_is_not_resolved_by_a_refresh():
-    refreshes = Refreshes()
+    refreshes = RefreshSchedule()
     refreshes.note(RESOLVED, 0)
     refreshes.note(FIRING, 0)
     assert round_of(refreshes, 0, FIRING) == [FIRING]
 
 
 def test_a_refresh_does_not_overtake_a_pending_transition():
-    assert round_of(Refreshes(), 0, FIRING, pending={FIRING.alert_id}) == []
+    assert round_of(RefreshSchedule(), 0, FIRING, pending={FIRING.alert_id}) == []

@@ -7,7 +7,7 @@ import pytest
 from millstream_protocol.v1.broker_erasure_service_pb2 import AlertErasureNote
 from millstream_server.alerts.decisions.erased_groups import UnknownGroups
 from millstream_server.alerts.storage.erasure_notes import ErasureNotes, note_record
-from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.erasure.follow_ups import follow_up_id
 
 GOLDEN = Path(__file__).with_name("erasure_note.hex")
@@ -31,7 +31,7 @@ def test_a_stored_note_still_keeps_its_groups():
     assert not groups.has_group(["logs"], {"user": "ann", "host": "web"})
     assert not groups.has_example(["logs"], "9 groups fire, such as web/ann")
     assert groups.has_group(["logs"], {"user": "bob", "host": "web"})
-    Ledger(1000).restore([(key, value)])
+    AlertLedger(1000).restore([(key, value)])
 
 
 @pytest.mark.parametrize(

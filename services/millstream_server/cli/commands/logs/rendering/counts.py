@@ -9,7 +9,7 @@ from millstream_server.cli.commands.logs.rendering.levels import level_style
 from millstream_server.cli.commands.logs.rendering.local_time import (
     DAY_MS,
     MINUTE_MS,
-    Buckets,
+    LocalTimeBuckets,
     local,
     zone_name,
 )
@@ -54,7 +54,7 @@ class Count(NamedTuple):
     relative_errors: Mapping[str, float] = {}
 
 
-def in_buckets(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
+def in_buckets(counted: Iterable[Step], buckets: LocalTimeBuckets | None) -> list[Count]:
     """Add up the brokers' groups. The result is sorted by bucket, and then by descending hits."""
     totals: Counter[tuple[int | None, tuple[str, ...]]] = Counter()
     # Two searches may choose different spellings for one value.
@@ -66,7 +66,7 @@ def in_buckets(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
     return sorted(counts, key=lambda count: (count.bucket or 0, -count.hits, count.values))
 
 
-def with_statistics(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
+def with_statistics(counted: Iterable[Step], buckets: LocalTimeBuckets | None) -> list[Count]:
     """Convert groups that each cover a whole bucket. Within a bucket, they keep their order."""
     counts = [
         Count(
@@ -81,7 +81,7 @@ def with_statistics(counted: Iterable[Step], buckets: Buckets | None) -> list[Co
     return sorted(counts, key=lambda count: count.bucket or 0)
 
 
-def lines_per_bucket(counted: Iterable[Step], buckets: Buckets | None) -> Counter[int]:
+def lines_per_bucket(counted: Iterable[Step], buckets: LocalTimeBuckets | None) -> Counter[int]:
     """Return the number of lines in each bucket, although a line can be in several groups."""
     steps: Counter[int | None] = Counter()
     for start_ms, group in counted:
@@ -92,11 +92,13 @@ def lines_per_bucket(counted: Iterable[Step], buckets: Buckets | None) -> Counte
     return lines
 
 
-def _bucket_of(start_ms: int | None, buckets: Buckets | None) -> int | None:
+def _bucket_of(start_ms: int | None, buckets: LocalTimeBuckets | None) -> int | None:
     return None if buckets is None or start_ms is None else buckets.number_of(start_ms)
 
 
-def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -> dict[str, object]:
+def count_object(
+    count: Count, fields: Sequence[str], buckets: LocalTimeBuckets | None
+) -> dict[str, object]:
     """Return a count as a JSON object. The value of a missing field is null."""
     out: dict[str, object] = {}
     if buckets is not None and count.bucket is not None:
@@ -138,7 +140,7 @@ def chart_by_value(
     yield _total_row(sum(widths) + len(_GAP) * (len(fields) - 1), total, count_width)
 
 
-class _Series(NamedTuple):
+class _ChartSeries(NamedTuple):
     """A column of the chart over time."""
 
     title: str
@@ -155,12 +157,16 @@ class _Series(NamedTuple):
 
 
 def chart_over_time(
-    counts: Sequence[Count], lines: Counter[int], buckets: Buckets, numbers: range, width: int
+    counts: Sequence[Count],
+    lines: Counter[int],
+    buckets: LocalTimeBuckets,
+    numbers: range,
+    width: int,
 ) -> Iterator[list[Fragment]]:
     """Yield a row for each bucket in ``numbers``. The most frequent values each get a column, and a
     part of the bar in their color. Groups that overlap cannot be stacked, so they
     share a plain bar."""
-    total = _Series("count", CYAN, lines)
+    total = _ChartSeries("count", CYAN, lines)
     overlaps = sum(count.hits for count in counts) > lines.total()
     rows = list(_rows(numbers, sorted(total.hits)))
     labels = time_labels([row for row in rows if isinstance(row, int)], buckets)
@@ -216,7 +222,7 @@ def _rows(numbers: range, filled: Sequence[int]) -> Iterator[int | range]:
         start = stop + 1
 
 
-def time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
+def time_labels(numbers: Sequence[int], buckets: LocalTimeBuckets) -> dict[int, str]:
     """Return a label for each bucket. It has the date and the time zone only where they change."""
     labels = {}
     date, zone = "", None
@@ -239,7 +245,7 @@ def time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
     return labels
 
 
-def _series(counts: Sequence[Count], lines: Counter[int], free_width: int) -> list[_Series]:
+def _series(counts: Sequence[Count], lines: Counter[int], free_width: int) -> list[_ChartSeries]:
     """Return a column for as many values as fit into ``free_width``, and one for the rest."""
     by_values: dict[tuple[str, ...], Counter[int]] = {}
     for count in counts:
@@ -247,16 +253,16 @@ def _series(counts: Sequence[Count], lines: Counter[int], free_width: int) -> li
             by_values.setdefault(count.values, Counter())[count.bucket or 0] = count.hits
     ranked = sorted(by_values, key=lambda values: (-by_values[values].total(), values))
     title_width = max(_LABEL_WIDTH_MIN, min(free_width // 2, _SERIES_WIDTH_MAX))
-    named: list[_Series] = []
+    named: list[_ChartSeries] = []
     for values in ranked[:_SERIES_MAX]:
         taken = {column.style for column in named}
         style = next(style for style in (_style_of(values), *NAME_COLORS) if style not in taken)
         title = clipped("/".join(map(value_label, values)), title_width)
-        named.append(_Series(title, style, by_values[values]))
+        named.append(_ChartSeries(title, style, by_values[values]))
     omitted = lines.copy() if by_values else Counter()
     for hits in by_values.values():
         omitted.subtract(hits)
-    other = _Series("(other)", DIM, +omitted)
+    other = _ChartSeries("(other)", DIM, +omitted)
     for values in ranked[_SERIES_MAX:]:
         other.hits.update(by_values[values])
     while True:

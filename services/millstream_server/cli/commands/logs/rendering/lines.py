@@ -62,7 +62,7 @@ _NOT_TEXT = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 _NEEDS_QUOTES = re.compile(r'[\s"]|^$')
 
 
-class _Entry(NamedTuple):
+class _DisplayedHit(NamedTuple):
     record: "SearchHit"
     core: "CoreFields"
     level: str
@@ -102,7 +102,7 @@ class LineLayout:
                 ):
                     yield row if is_hit else [Fragment(fragment.text, DIM) for fragment in row]
 
-    def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_Entry]:
+    def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_DisplayedHit]:
         entries = []
         service_width_max = max(_SERVICE_WIDTH_MIN, min(_SERVICE_WIDTH_MAX, width // 5))
         for record in records:
@@ -112,7 +112,7 @@ class LineLayout:
             if level:
                 self._level_width = max(self._level_width, _LEVEL_WIDTH_MIN, width_of(level))
             self._service_width = max(self._service_width, width_of(service))
-            entries.append(_Entry(record, core, level, service))
+            entries.append(_DisplayedHit(record, core, level, service))
         return entries
 
     def _heading_rows(self, timestamp_ms: int, width: int) -> Iterator[Row]:
@@ -122,7 +122,7 @@ class LineLayout:
             self._heading = heading
             yield [Fragment(f"── {heading} ".ljust(min(width, _MESSAGE_WIDTH_MIN), "─"), DIM)]
 
-    def _rows(self, entry: _Entry, marker: Row, width: int) -> Iterator[Row]:
+    def _rows(self, entry: _DisplayedHit, marker: Row, width: int) -> Iterator[Row]:
         yield from self._heading_rows(entry.record.timestamp_ms, width)
         moment = local(entry.record.timestamp_ms)
         clock = f"{moment:%H:%M:%S.%f}"[:-3] if moment else str(entry.record.timestamp_ms)

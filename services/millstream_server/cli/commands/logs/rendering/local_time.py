@@ -40,7 +40,7 @@ def _offset_ms(timestamp_ms: int) -> int:
 
 
 @dataclass(frozen=True)
-class Buckets:
+class LocalTimeBuckets:
     """Numbered time buckets that are aligned to the local clock."""
 
     interval_ms: int
@@ -50,7 +50,7 @@ class Buckets:
     origin_ms: int
 
     @classmethod
-    def covering(cls, interval_ms: int, since_ms: int | None, until_ms: int) -> "Buckets":
+    def covering(cls, interval_ms: int, since_ms: int | None, until_ms: int) -> "LocalTimeBuckets":
         """Return the buckets for a time range."""
         offset_ms = _offset_ms(until_ms)
         follows_clock = interval_ms % HOUR_MS == 0

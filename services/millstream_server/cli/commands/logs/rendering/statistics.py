@@ -8,7 +8,11 @@ from millstream_server.cli.commands.logs.rendering.counts import (
     time_labels,
     value_label,
 )
-from millstream_server.cli.commands.logs.rendering.local_time import Buckets, local, zone_name
+from millstream_server.cli.commands.logs.rendering.local_time import (
+    LocalTimeBuckets,
+    local,
+    zone_name,
+)
 from millstream_server.cli.commands.logs.rendering.terminal_text import (
     BOLD,
     Fragment,
@@ -24,7 +28,7 @@ _SIGNIFICANT_DIGITS = 3
 
 
 def statistics_table(
-    counts: Sequence[Count], fields: Sequence[str], buckets: Buckets | None, width: int
+    counts: Sequence[Count], fields: Sequence[str], buckets: LocalTimeBuckets | None, width: int
 ) -> Iterator[list[Fragment]]:
     """Yield a heading and a row for each count. Labels are shortened to fit, but numbers never."""
     times = [] if buckets is None else [_aligned(_times(counts, buckets))]
@@ -52,7 +56,7 @@ def estimates_note(counts: Sequence[Count]) -> str:
     return f"~ marks an estimate: {', '.join(parts)}." if parts else ""
 
 
-def _times(counts: Sequence[Count], buckets: Buckets) -> list[str]:
+def _times(counts: Sequence[Count], buckets: LocalTimeBuckets) -> list[str]:
     """Return a column that names each bucket in its first row."""
     numbers = [count.bucket or 0 for count in counts]
     labels = time_labels(sorted(set(numbers)), buckets)

@@ -20,7 +20,7 @@ VERSION_WAIT_S = 20.0
 _SAMPLE_QUERY = "@logs --since 1h 'service=shop level>=error'"
 
 
-class Announcement:
+class StartAnnouncement:
     """Prints where to connect and what to try next. With ``sample``, it first starts the sample
     logs, so that the suggested search finds them."""
 

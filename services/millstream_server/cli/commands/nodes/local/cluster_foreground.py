@@ -7,7 +7,10 @@ from collections.abc import Callable
 from types import FrameType
 
 from millstream_metadata.metadata_version import highest_allowed
-from millstream_server.cli.commands.nodes.local.announcement import VERSION_WAIT_S, Announcement
+from millstream_server.cli.commands.nodes.local.announcement import (
+    VERSION_WAIT_S,
+    StartAnnouncement,
+)
 from millstream_server.cli.commands.nodes.local.node_watch import NodeWatch
 from millstream_server.cli.commands.nodes.local.secured_folder import SecuredFolder
 from millstream_server.cli.invocation.failures import EXIT_OK, CommandError
@@ -37,7 +40,7 @@ def run_cluster(
     from millstream_server.node.data_folder import DataFolderError
 
     addresses = cluster.bootstrap_servers, str(cluster.plan.folder), cluster.kafka_bootstrap
-    announcement = Announcement(
+    announcement = StartAnnouncement(
         output,
         *addresses,
         sample=sample,

@@ -1,6 +1,9 @@
 """Runs the embedded node of ``millstream up``, and prints a line when it is ready."""
 
-from millstream_server.cli.commands.nodes.local.announcement import VERSION_WAIT_S, Announcement
+from millstream_server.cli.commands.nodes.local.announcement import (
+    VERSION_WAIT_S,
+    StartAnnouncement,
+)
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.local_cluster.formatting import format_data_folder
 from millstream_server.node.config_sources import LoadedConfig
@@ -10,7 +13,7 @@ from millstream_server.node.voters_file import VotersFile
 from millstream_server.runtime.system.production import SystemFiles
 
 
-def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
+def run_embedded(loaded: LoadedConfig, announcement: StartAnnouncement) -> int:
     """Format the folder at the first start, run the node until a signal stops it, and return the
     exit code. Raises CommandError."""
     from millstream_server.node.run import run_node

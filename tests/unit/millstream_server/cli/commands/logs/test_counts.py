@@ -15,7 +15,11 @@ from millstream_server.cli.commands.logs.rendering.counts import (
     count_object,
     in_buckets,
 )
-from millstream_server.cli.commands.logs.rendering.local_time import DAY_MS, HOUR_MS, Buckets
+from millstream_server.cli.commands.logs.rendering.local_time import (
+    DAY_MS,
+    HOUR_MS,
+    LocalTimeBuckets,
+)
 from millstream_server.cli.commands.logs.rendering.terminal_text import painted, width_of
 
 
@@ -64,7 +68,7 @@ def counted(buckets, times_ms, values=()):
 )
 def test_days_begin_at_local_midnight_even_when_the_clocks_change(day, after, hours):
     since_ms, until_ms = ms(day) - DAY_MS, ms(after) + DAY_MS
-    buckets = Buckets.covering(DAY_MS, since_ms, until_ms)
+    buckets = LocalTimeBuckets.covering(DAY_MS, since_ms, until_ms)
     counts = counted(buckets, range(since_ms, until_ms, HOUR_MS))
     assert [one.hits for one in counts] == [24, hours, 24]
     assert [buckets.start_of(one.bucket) for one in counts] == [since_ms, ms(day), ms(after)]
@@ -74,7 +78,7 @@ def test_days_begin_at_local_midnight_even_when_the_clocks_change(day, after, ho
 def test_daily_counts_need_a_group_per_day_and_another_search_per_summer(days, searches):
     end_ms = ms("2026-12-28")
     broker = Broker(DAY_MS, range(end_ms - days * DAY_MS, end_ms, HOUR_MS))
-    list(local_counts(broker.count, Buckets.covering(DAY_MS, None, end_ms), None, None))
+    list(local_counts(broker.count, LocalTimeBuckets.covering(DAY_MS, None, end_ms), None, None))
     assert (len(broker.groups), max(broker.groups)) == (searches, days)
 
 
@@ -97,13 +101,13 @@ def test_the_first_and_last_millisecond_count_towards_their_local_bucket(zone, h
             for step in range(5 * 48)
             for before_ms in (1, 0)
         ]
-        buckets = Buckets.covering(hours * HOUR_MS, None, times_ms[-1])
+        buckets = LocalTimeBuckets.covering(hours * HOUR_MS, None, times_ms[-1])
         found = {count.bucket: count.hits for count in counted(buckets, times_ms)}
         assert found == Counter(map(buckets.number_of, times_ms))
 
 
 def test_a_week_begins_on_monday():
-    buckets = Buckets.covering(7 * DAY_MS, None, ms("2026-07-01"))
+    buckets = LocalTimeBuckets.covering(7 * DAY_MS, None, ms("2026-07-01"))
     (count,) = counted(buckets, [ms("2026-01-31")], ("",))
     assert count_object(count, ["host"], buckets) == {
         "time": "2026-01-26T00:00:00+01:00",
@@ -114,7 +118,7 @@ def test_a_week_begins_on_monday():
 
 
 def test_the_chart_over_time_shows_empty_buckets_and_a_column_for_each_value():
-    buckets = Buckets.covering(HOUR_MS, None, ms("2026-02-01"))
+    buckets = LocalTimeBuckets.covering(HOUR_MS, None, ms("2026-02-01"))
     first = buckets.number_of(ms("2026-01-31T22:00"))
     counts = [Count(first, ("shop",), 3), Count(first, ("",), 1), Count(first + 2, ("shop",), 2)]
     assert text_of(time_chart(counts, buckets, range(first, first + 4), 55)) == [
@@ -128,7 +132,7 @@ def test_the_chart_over_time_shows_empty_buckets_and_a_column_for_each_value():
 
 
 def test_a_long_run_of_empty_buckets_becomes_one_row():
-    buckets = Buckets.covering(1, 0, ms("2026-02-01"))
+    buckets = LocalTimeBuckets.covering(1, 0, ms("2026-02-01"))
     rows = text_of(time_chart([Count(10**12, (), 1)], buckets, range(10**12 + 2), 80))
     assert len(rows) == 5
     assert "1,000,000,000,000 empty buckets" in rows[1]
@@ -138,7 +142,9 @@ def test_a_long_run_of_empty_buckets_becomes_one_row():
 def test_charts_fit_the_terminal_and_escape_their_labels(width):
     counts = [Count(0, (f"\x1b[2J注文{'x' * 5 * n}", "\u202e"), 1000 - n) for n in range(30)]
     total = sum(one.hits for one in counts)
-    over_time = text_of(time_chart(counts, Buckets.covering(DAY_MS, 0, 1), range(1), width))
+    over_time = text_of(
+        time_chart(counts, LocalTimeBuckets.covering(DAY_MS, 0, 1), range(1), width)
+    )
     by_value = text_of(chart_by_value(counts, ["a\x07", "b"], total, width))
     for row in (*over_time, *by_value):
         assert width_of(row) <= width
@@ -153,7 +159,7 @@ def test_every_group_with_hits_has_a_part_of_the_bar():
     counts = [
         Count(n, (name,), one) for n in hits for name, one in zip("abc", hits[n], strict=True)
     ]
-    heading, *rows, _ = time_chart(counts, Buckets.covering(DAY_MS, 0, 1), range(3), 80)
+    heading, *rows, _ = time_chart(counts, LocalTimeBuckets.covering(DAY_MS, 0, 1), range(3), 80)
     for row in rows:
         assert [one.style for one in row if "█" in one.text] == [one.style for one in heading[1:]]
         assert width_of(painted(row, False)) <= 80

@@ -3,18 +3,18 @@
 import threading
 
 from millstream import MillstreamError, TimedOutError, UnavailableError
-from millstream_server.cli.commands.logs.shipping.files.report import Report
-from millstream_server.cli.commands.logs.shipping.files.sender import Sender
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
+from millstream_server.cli.commands.logs.shipping.files.sender import FileSender
 from millstream_server.cli.invocation.failures import sentence_of
 
 _RETRY_S = 1.0
 
 
-class Connection:
+class BackgroundConnector:
     """Connects a sender. If it is patient, it retries for as long as an outage lasts."""
 
     def __init__(
-        self, sender: Sender, bootstrap_servers: str, report: Report, *, is_patient: bool
+        self, sender: FileSender, bootstrap_servers: str, report: ShipReport, *, is_patient: bool
     ) -> None:
         self._sender = sender
         self._bootstrap_servers = bootstrap_servers
@@ -27,7 +27,7 @@ class Connection:
         self._thread.start()
 
     def wait(self, timeout_s: float | None) -> bool:
-        """Return True once the sender is connected. Raises the errors of ``Sender.connect``."""
+        """Return True once the sender is connected. Raises the errors of ``FileSender.connect``."""
         self._thread.join(timeout_s)
         if self._thread.is_alive():
             if self._outage is not None:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from millstream_server.cli.commands.logs.shipping.files.positions import (
     MARK_BYTES,
-    Mark,
-    Version,
+    ContentMark,
+    FileVersion,
     mark_after,
 )
 from millstream_server.logs.entries.decompression import (
@@ -29,12 +29,12 @@ def id_of(status: os.stat_result) -> FileId:
     return status.st_dev, status.st_ino
 
 
-def version_of(status: os.stat_result) -> Version:
+def version_of(status: os.stat_result) -> FileVersion:
     """Return the attributes that show whether a file has changed."""
-    return Version(status.st_ino, status.st_size, status.st_mtime_ns)
+    return FileVersion(status.st_ino, status.st_size, status.st_mtime_ns)
 
 
-class Content:
+class FileContent:
     """An open file. Every method raises OSError."""
 
     # The decompressed bytes that are in memory, and their offset.
@@ -76,7 +76,8 @@ class Content:
         if offset < self._start:
             self._rewind()
         while self._start + len(self._buffer) < offset + size:
-            if (piece := next(self._pieces, None)) is None:
+            piece = next(self._pieces, None)
+            if piece is None:
                 break
             passed = max(0, min(offset - self._start, len(self._buffer)) - MARK_BYTES)
             self._buffer = self._buffer[passed:] + piece
@@ -87,7 +88,7 @@ class Content:
         """Return the bytes that a mark at ``offset`` covers."""
         return self.read(max(0, offset - MARK_BYTES), min(offset, MARK_BYTES))
 
-    def has(self, mark: Mark) -> bool:
+    def has(self, mark: ContentMark) -> bool:
         """Return True if the content has the marked bytes."""
         return mark_after(self.before(mark.offset), mark.offset).digest == mark.digest
 
@@ -95,12 +96,12 @@ class Content:
         """Return True if the content has at least this size."""
         return offset == 0 or bool(self.read(offset - 1, 1))
 
-    def end_mark(self) -> Mark:
+    def end_mark(self) -> ContentMark:
         """Return the mark after the last byte. This reads all of a compressed file."""
         size = self.size()
         return mark_after(self.before(size), size)
 
-    def is_start_of(self, other: "Content") -> bool:
+    def is_start_of(self, other: "FileContent") -> bool:
         """Return True if ``other`` begins with all of this content."""
         offset = 0
         while data := self.read(offset, _READ_BYTES):
@@ -139,7 +140,8 @@ class Content:
         self._start = 0
 
     def _decompress(self) -> Iterator[bytes]:
-        decompressor, offset = Decompressor(), 0
+        decompressor = Decompressor()
+        offset = 0
         try:
             while data := os.pread(self._descriptor, _READ_BYTES, offset):
                 offset += len(data)

@@ -8,14 +8,17 @@ from typing import Protocol
 
 from millstream_server.cli.commands.logs.shipping.files.content import FileId
 from millstream_server.cli.commands.logs.shipping.files.head_index import HeadIndex
-from millstream_server.cli.commands.logs.shipping.files.positions import LogState, Position
-from millstream_server.cli.commands.logs.shipping.files.report import Report
+from millstream_server.cli.commands.logs.shipping.files.positions import (
+    FilePosition,
+    RotatedLogState,
+)
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.reader import Entry
 
 
-class Sink(Protocol):
+class EntrySink(Protocol):
     """Delivers entries."""
 
     #: The limit for a record's key, value and headers together.
@@ -31,10 +34,10 @@ class KnownContent:
     """Finds by content the stored positions of the logs that this run does not ship."""
 
     def __init__(self) -> None:
-        self._index: HeadIndex[tuple[str, Position]] = HeadIndex()
+        self._index: HeadIndex[tuple[str, FilePosition]] = HeadIndex()
         self._shipped: set[str] = set()
 
-    def add(self, states: Mapping[str, LogState]) -> None:
+    def add(self, states: Mapping[str, RotatedLogState]) -> None:
         """Remember the positions of some logs, given by their live paths."""
         for live_path, state in states.items():
             for position in state.positions:
@@ -48,7 +51,7 @@ class KnownContent:
         """Forget a log's stored positions, because this run advances them."""
         self._shipped.add(live_path)
 
-    def moved(self, head: bytes, status: os.stat_result) -> Iterator[Position]:
+    def moved(self, head: bytes, status: os.stat_result) -> Iterator[FilePosition]:
         """Yield the positions of files that began like ``head``, and that have left their path or
         are another name of the file with ``status``."""
         for live_path, position in self._index.like(head):
@@ -63,7 +66,7 @@ class KnownContent:
 
 
 @dataclass
-class Context:
+class ShipContext:
     """The settings and the shared state of one run."""
 
     options: ShipOptions
@@ -71,8 +74,8 @@ class Context:
     patterns: Collection[str]
     follow: bool
     again: bool
-    sink: Sink
-    report: Report
+    sink: EntrySink
+    report: ShipReport
     # How many more files may stay open. An open file can be finished after its deletion.
     spare_descriptors: int
     # The files that have a position, so that a second name does not send them again.

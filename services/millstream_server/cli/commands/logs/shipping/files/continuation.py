@@ -8,18 +8,18 @@ time must show where it came from. Without such evidence, the file is sent from 
 import os
 from typing import NamedTuple
 
-from millstream_server.cli.commands.logs.shipping.files.content import Content
+from millstream_server.cli.commands.logs.shipping.files.content import FileContent
 from millstream_server.cli.commands.logs.shipping.files.dating import has_times_before
-from millstream_server.cli.commands.logs.shipping.files.discovery import File
+from millstream_server.cli.commands.logs.shipping.files.discovery import ListedFile
 from millstream_server.cli.commands.logs.shipping.files.kinship import Kinship
 from millstream_server.cli.commands.logs.shipping.files.names import is_rotated, without_compression
 from millstream_server.cli.commands.logs.shipping.files.positions import (
     MARK_BYTES,
-    Mark,
-    Position,
+    ContentMark,
+    FilePosition,
     mark_after,
 )
-from millstream_server.cli.commands.logs.shipping.files.source import Source
+from millstream_server.cli.commands.logs.shipping.files.source import FileSource
 
 #: A copy is at most this much older than the last known change of its original.
 COPY_AGE_NS_MAX = 60 * 10**9
@@ -35,15 +35,20 @@ _READ_BYTES = 1024 * 1024
 class Continuation(NamedTuple):
     """A file in which a content can be resumed."""
 
-    file: File
+    file: ListedFile
     # Reading resumes at the last of these.
-    marks: list[Mark]
+    marks: list[ContentMark]
     # Of several files, the one with the highest rank continues the content.
     rank: tuple[int, ...]
 
 
 def continuation_in(
-    source: Source, file: File, content: Content, kinship: Kinship, *, has_just_left: bool
+    source: FileSource,
+    file: ListedFile,
+    content: FileContent,
+    kinship: Kinship,
+    *,
+    has_just_left: bool,
 ) -> Continuation | None:
     """Return how a file continues a source's content, or None if it does not. Raises OSError."""
     position = source.position
@@ -82,7 +87,7 @@ def continuation_in(
     return Continuation(file, marks, rank)
 
 
-def mark_in_shortened(source: Source, content: Content) -> Mark | None:
+def mark_in_shortened(source: FileSource, content: FileContent) -> ContentMark | None:
     """Return where a source's last mark is in a file that has lost its first lines, as after
     ``tail -n 1000 app.log >new && mv new app.log``. Raises OSError."""
     last = source.marks[-1]
@@ -101,7 +106,9 @@ def mark_in_shortened(source: Source, content: Content) -> Mark | None:
     return None
 
 
-def _may_be_rotation(position: Position, file: File, content: Content, kinship: Kinship) -> bool:
+def _may_be_rotation(
+    position: FilePosition, file: ListedFile, content: FileContent, kinship: Kinship
+) -> bool:
     """Return True if one step of a rotation can have turned the content's file into this one."""
     if kinship < Kinship.ROTATED_ELSEWHERE:
         return False
@@ -115,7 +122,9 @@ def _may_be_rotation(position: Position, file: File, content: Content, kinship: 
     return not is_rotated(position.path) or is_newly_compressed or was_moved
 
 
-def _is_identifiable(source: Source, file: File, kinship: Kinship, has_just_left: bool) -> bool:
+def _is_identifiable(
+    source: FileSource, file: ListedFile, kinship: Kinship, has_just_left: bool
+) -> bool:
     """Return True if equal bytes in this file would be no coincidence."""
     position = source.position
     if kinship is Kinship.OTHER_LOG:

@@ -2,7 +2,7 @@
 
 from datetime import UTC, tzinfo
 
-from millstream_server.cli.commands.logs.shipping.files.content import Content
+from millstream_server.cli.commands.logs.shipping.files.content import FileContent
 from millstream_server.cli.commands.logs.shipping.files.positions import MARK_BYTES
 from millstream_server.logs.entries.day_order import is_day_first, needs_day_order
 from millstream_server.logs.entries.encodings import decode
@@ -13,9 +13,10 @@ _SAMPLES = 32
 _SAMPLE_BYTES = 4096
 
 
-def modified_ms(content: Content, now_s: float) -> int:
+def modified_ms(content: FileContent, now_s: float) -> int:
     """Return the modification time, or the current time if that is implausible."""
-    time_ms, now_ms = content.status().st_mtime_ns // 1_000_000, int(now_s * 1000)
+    time_ms = content.status().st_mtime_ns // 1_000_000
+    now_ms = int(now_s * 1000)
     # Some archives set every modification time to about zero.
     return time_ms if _DAY_MS < time_ms < now_ms else now_ms
 
@@ -27,7 +28,7 @@ def stated_times(data: bytes, written_ms: int, zone: tzinfo = UTC) -> list[int]:
     return [entry.timestamp_ms for entry in entries] if reader.timed_count else []
 
 
-def has_times_before(content: Content, offset: int) -> bool:
+def has_times_before(content: FileContent, offset: int) -> bool:
     """Return True if the first lines, or those before an offset, state a time."""
     written_ms = content.status().st_mtime_ns // 1_000_000
     if stated_times(content.read(0, MARK_BYTES), written_ms):
@@ -35,10 +36,11 @@ def has_times_before(content: Content, offset: int) -> bool:
     return offset > MARK_BYTES and bool(stated_times(content.before(offset), written_ms))
 
 
-def end_of_old_copy_ms(content: Content, zone: tzinfo, now_s: float) -> int | None:
+def end_of_old_copy_ms(content: FileContent, zone: tzinfo, now_s: float) -> int | None:
     """Return the time of the last line, if the modification time would put the first lines into a
     later year than the last ones. This happens when last year's syslog file is copied."""
-    head, written_ms = content.read(0, MARK_BYTES), modified_ms(content, now_s)
+    head = content.read(0, MARK_BYTES)
+    written_ms = modified_ms(content, now_s)
     first = stated_times(head, written_ms, zone)
     if not first or first == stated_times(head, written_ms + 366 * _DAY_MS, zone):
         return None
@@ -46,7 +48,7 @@ def end_of_old_copy_ms(content: Content, zone: tzinfo, now_s: float) -> int | No
     return last[-1] if last and max(first) - last[-1] > 183 * _DAY_MS else None
 
 
-def has_day_first(content: Content, encoding: str, zone: tzinfo, now_s: float) -> bool | None:
+def has_day_first(content: FileContent, encoding: str, zone: tzinfo, now_s: float) -> bool | None:
     """Return the order of day and month that samples from all over a file show, or None."""
     samples = [decode(content.read(0, _SAMPLE_BYTES), encoding)]
     if not needs_day_order(samples[0]):

@@ -1,16 +1,22 @@
 """Watches the disk space of deleted files, which stay open until their lines are sent."""
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
-from millstream_server.cli.commands.logs.shipping.files.report import Report, counted
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport, counted
 from millstream_server.cli.commands.logs.shipping.files.rotation import RotatedLog
-from millstream_server.cli.commands.logs.shipping.files.source import ABANDONED_S
+from millstream_server.cli.commands.logs.shipping.files.source import ABANDONED_S, FileSource
+
+
+class _DeletedFile(NamedTuple):
+    log: RotatedLog
+    source: FileSource
 
 
 class DeletedSpaceGuard:
     """Warns each time that the space doubles, and releases the oldest files above a limit."""
 
-    def __init__(self, report: Report, bytes_max: int | None) -> None:
+    def __init__(self, report: ShipReport, bytes_max: int | None) -> None:
         self._report = report
         self._bytes_max = bytes_max
         self._reported_bytes = 0
@@ -18,13 +24,13 @@ class DeletedSpaceGuard:
     def check(self, logs: Iterable[RotatedLog], now_s: float) -> None:
         """Count the deleted files that have been waiting. Others are sent in a moment anyway."""
         waiting = [
-            (log, source)
+            _DeletedFile(log, source)
             for log in logs
             for source in log.sources
             if source.deleted_wait_s is not None and now_s - source.deleted_wait_s >= ABANDONED_S
         ]
-        waiting.sort(key=lambda pair: pair[1].position.version.modified_ns)
-        held_bytes = sum(source.position.version.size for _, source in waiting)
+        waiting.sort(key=lambda deleted: deleted.source.position.version.modified_ns)
+        held_bytes = sum(deleted.source.position.version.size for deleted in waiting)
         while self._bytes_max is not None and held_bytes > self._bytes_max:
             log, source = waiting.pop(0)
             held_bytes -= source.position.version.size

@@ -18,7 +18,7 @@ from millstream_server.cli.commands.logs.shipping.files.names import (
     live_path_of,
     rotation_number,
 )
-from millstream_server.cli.commands.logs.shipping.files.report import Report
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 
 #: Listings that are further apart than this may have missed whole files.
 UNWATCHED_S = 10.0
@@ -27,7 +27,7 @@ _DEPTH_MAX = 3
 _FOLDERS_MAX = 1000
 
 
-class Match(NamedTuple):
+class PatternMatch(NamedTuple):
     """How the user named a file."""
 
     pattern: str
@@ -35,28 +35,28 @@ class Match(NamedTuple):
     name: str
 
 
-class File(NamedTuple):
+class ListedFile(NamedTuple):
     """A regular file. ``match`` is None if no pattern names it."""
 
     path: str
     status: os.stat_result
-    match: Match | None
+    match: PatternMatch | None
 
 
-class Listing:
+class FileListing:
     """The file system at one moment. Paths are absolute, and have no symbolic links."""
 
-    def __init__(self, patterns: Collection[str], excluded_prefix: str, report: Report) -> None:
+    def __init__(self, patterns: Collection[str], excluded_prefix: str, report: ShipReport) -> None:
         #: The patterns that match no file.
         self.unmatched = set(patterns)
         #: The matching files, by the path of their live file and then their own path.
-        self.matches: dict[str, dict[str, Match]] = defaultdict(dict)
+        self.matches: dict[str, dict[str, PatternMatch]] = defaultdict(dict)
         #: The file to which each matching link points.
-        self.link_targets: dict[Match, str] = {}
+        self.link_targets: dict[PatternMatch, str] = {}
         self._report = report
         self._folders: dict[str, dict[str, list[str]]] = {}
         self._statuses: dict[str, os.stat_result | None] = {}
-        self._inodes: dict[str, dict[int, File]] = {}
+        self._inodes: dict[str, dict[int, ListedFile]] = {}
         self._subfolders: dict[str, list[str]] = {}
         self._nearby: dict[str, list[str]] = {}
         real_folder = cache(os.path.realpath)
@@ -67,28 +67,28 @@ class Listing:
                 path = os.path.join(real_folder(folder), base)
                 if self._status(path) and not path.startswith(excluded_prefix):
                     self.unmatched.discard(pattern)
-                    self.select(path, Match(pattern, name))
+                    self.select(path, PatternMatch(pattern, name))
                     if is_link:
-                        self.link_targets[Match(pattern, name)] = path
+                        self.link_targets[PatternMatch(pattern, name)] = path
 
-    def select(self, path: str, match: Match) -> None:
+    def select(self, path: str, match: PatternMatch) -> None:
         """Count a file as matching, unless it already does."""
         self.matches[live_path_of(path)].setdefault(path, match)
 
-    def file_at(self, path: str) -> File | None:
+    def file_at(self, path: str) -> ListedFile | None:
         """Return the regular file that has a path."""
         status = self._status(path)
         if status is None:
             return None
-        return File(path, status, self.matches.get(live_path_of(path), {}).get(path))
+        return ListedFile(path, status, self.matches.get(live_path_of(path), {}).get(path))
 
-    def files_of(self, live_path: str) -> list[File]:
+    def files_of(self, live_path: str) -> list[ListedFile]:
         """Return a live file and the rotated files in its folder."""
         folder, name = os.path.split(live_path)
         paths = {*self.matches.get(live_path, {}), *self._list(folder).get(name, ())}
         return [file for path in paths if (file := self.file_at(path))]
 
-    def find(self, live_path: str, inode: int) -> File | None:
+    def find(self, live_path: str, inode: int) -> ListedFile | None:
         """Return the file with an inode. In the log's folder, it may have any name."""
         folder = os.path.dirname(live_path)
         if folder not in self._inodes:
@@ -109,7 +109,7 @@ class Listing:
                     return namesake
         return None
 
-    def near(self, live_paths: Sequence[str]) -> Iterator[File]:
+    def near(self, live_paths: Sequence[str]) -> Iterator[ListedFile]:
         """Yield the files that a rotation of these logs may have written, some of them twice."""
         for folder in dict.fromkeys(map(os.path.dirname, live_paths)):
             yield from self._files_in(folder)
@@ -144,15 +144,15 @@ class Listing:
         ]
 
     @cached_property
-    def _matches_by_inode(self) -> dict[int, File]:
+    def _matches_by_inode(self) -> dict[int, ListedFile]:
         files = (self.file_at(path) for paths in self.matches.values() for path in paths)
         return {file.status.st_ino: file for file in files if file}
 
-    def _files_in(self, folder: str) -> Iterator[File]:
+    def _files_in(self, folder: str) -> Iterator[ListedFile]:
         for paths in self._list(folder).values():
             yield from filter(None, map(self.file_at, paths))
 
-    def _namesakes(self, live_path: str) -> Iterator[File]:
+    def _namesakes(self, live_path: str) -> Iterator[ListedFile]:
         """Yield the rotated files with a log's stem in other folders, such as an ``olddir``."""
         for folder in self._folders_near(os.path.dirname(live_path)):
             for name, paths in self._list(folder).items():
@@ -214,7 +214,8 @@ class Listing:
         if path not in self._statuses:
             self._statuses[path] = None
             try:
-                if stat.S_ISREG((status := os.lstat(path)).st_mode):
+                status = os.lstat(path)
+                if stat.S_ISREG(status.st_mode):
                     self._statuses[path] = status
             except FileNotFoundError:
                 pass

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 from millstream_server.cli.commands.logs.shipping.files.positions import (
     MARK_BYTES,
-    Mark,
+    ContentMark,
     mark_after,
 )
 
@@ -20,7 +20,7 @@ class HeadIndex(Generic[Item]):
         self._by_digest: dict[str, list[Item]] = defaultdict(list)
         self._sizes: set[int] = set()
 
-    def add(self, marks: Iterable[Mark], item: Item) -> None:
+    def add(self, marks: Iterable[ContentMark], item: Item) -> None:
         """Add an item under each of the marks that cover the start of its content."""
         for mark in marks:
             if 0 < mark.offset <= MARK_BYTES:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Collection
 from enum import IntEnum
 
-from millstream_server.cli.commands.logs.shipping.files.discovery import File, Listing
+from millstream_server.cli.commands.logs.shipping.files.discovery import FileListing, ListedFile
 from millstream_server.cli.commands.logs.shipping.files.names import (
     has_stem_of,
     is_rotated,
@@ -30,7 +30,10 @@ class Kinship(IntEnum):
 
 
 def kinship_of(
-    file: File, known_paths: Collection[str], live_names: Collection[str], listing: Listing
+    file: ListedFile,
+    known_paths: Collection[str],
+    live_names: Collection[str],
+    listing: FileListing,
 ) -> Kinship:
     """Return a file's kinship with a content that has had some paths, such as ``app.log``.
     ``live_names`` are the names of the live files of all logs."""

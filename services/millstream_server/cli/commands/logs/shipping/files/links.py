@@ -8,16 +8,16 @@ from typing import NamedTuple
 
 from millstream_server.cli.commands.logs.shipping.files.discovery import (
     UNWATCHED_S,
-    File,
-    Listing,
-    Match,
+    FileListing,
+    ListedFile,
+    PatternMatch,
 )
 from millstream_server.cli.commands.logs.shipping.files.names import (
     live_path_of,
     without_compression,
 )
-from millstream_server.cli.commands.logs.shipping.files.positions import LogState
-from millstream_server.cli.commands.logs.shipping.files.report import Report
+from millstream_server.cli.commands.logs.shipping.files.positions import RotatedLogState
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 
 _CALENDAR_NAME = (
     r"(?<![a-z])(?:(?:mon|tues?|wed(?:nes)?|thu(?:rs)?|fri|sat(?:ur)?|sun)(?:day)?"
@@ -27,7 +27,7 @@ _CALENDAR_NAME = (
 _FIELD = re.compile(rf"(\d+|{_CALENDAR_NAME})", re.IGNORECASE)
 
 
-class _Target(NamedTuple):
+class _LinkTarget(NamedTuple):
     path: str
     modified_ns: int
 
@@ -35,21 +35,21 @@ class _Target(NamedTuple):
 class LinkFollower:
     """Remembers the last target of each link, and selects the files between it and the next."""
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: ShipReport) -> None:
         self._report = report
-        self._targets: dict[Match, _Target] = {}
-        self._passed: dict[str, Match] = {}
+        self._targets: dict[PatternMatch, _LinkTarget] = {}
+        self._passed: dict[str, PatternMatch] = {}
         self._listed_s = 0.0
 
-    def remember(self, states: Iterable[LogState]) -> None:
+    def remember(self, states: Iterable[RotatedLogState]) -> None:
         """Take the last targets from the positions of earlier runs."""
         positions = [position for state in states for position in state.positions]
         for position in sorted(positions, key=lambda each: each.version.modified_ns):
-            target = _Target(without_compression(position.path), position.version.modified_ns)
-            self._targets[Match(position.pattern, position.name)] = target
+            target = _LinkTarget(without_compression(position.path), position.version.modified_ns)
+            self._targets[PatternMatch(position.pattern, position.name)] = target
         self._listed_s = 0.0
 
-    def add_passed_targets(self, listing: Listing, now_s: float) -> None:
+    def add_passed_targets(self, listing: FileListing, now_s: float) -> None:
         """Select the files that the links have passed, or report that they cannot be identified."""
         was_unwatched = now_s - self._listed_s > UNWATCHED_S
         self._listed_s = now_s
@@ -58,7 +58,7 @@ class LinkFollower:
             if file is None:
                 continue
             last = self._targets.get(match)
-            current = _Target(without_compression(path), file.status.st_mtime_ns)
+            current = _LinkTarget(without_compression(path), file.status.st_mtime_ns)
             self._targets[match] = current
             if last is None or last == current:
                 continue
@@ -70,10 +70,10 @@ class LinkFollower:
 
     def _bridge(
         self,
-        listing: Listing,
-        match: Match,
-        last: _Target,
-        current: _Target,
+        listing: FileListing,
+        match: PatternMatch,
+        last: _LinkTarget,
+        current: _LinkTarget,
         *,
         was_unwatched: bool,
     ) -> None:
@@ -139,8 +139,8 @@ def _common_glob(first: str, last: str) -> str | None:
 
 
 def _files_between(
-    listing: Listing, pattern: str, last: _Target, current: _Target
-) -> Iterator[File]:
+    listing: FileListing, pattern: str, last: _LinkTarget, current: _LinkTarget
+) -> Iterator[ListedFile]:
     """Yield the unselected files that were written between two targets."""
     for path in glob.iglob(pattern):
         file = listing.file_at(path)

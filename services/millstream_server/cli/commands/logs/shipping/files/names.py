@@ -1,9 +1,8 @@
-"""Interprets the paths of log files: their rotation, and the service that they belong to."""
+"""Recognizes the names that rotations give to log files, such as ``app.log.2.gz``."""
 
 import os
 import re
 from functools import lru_cache
-from pathlib import PurePath
 
 _COMPRESSION = re.compile(r"(?<=.)\.(?:gz|zstd?|bz2|xz)$")
 _DATE = r"(?:__|[-._])(?:19|20)\d\d[-._]?[01]\d[-._]?[0-3]\d(?:[-._T:\d]*\d)?"
@@ -14,17 +13,6 @@ _ROTATION = re.compile(
 _ARCHIVE_FOLDER = re.compile(
     r"[._]?(?:old|archived?|archives|rotated|backups?|history)(?:[-_]?logs?)?|(?:19|20)\d\d[-_\d]*|\d\d",
     re.IGNORECASE,
-)
-_EXTENSION = re.compile(r"(?<=.)(?:[._]log|\.(?:txt|out|err|jsonl?|ndjson|csv))+$")
-# These words describe a log, not the program that writes it.
-_KINDS = "access|errors?|err|out|output|stdout|stderr|debug|info|slow|current|latest|logs?"
-_KIND = re.compile(rf"{_KINDS}|production|development|[-_\d]+", re.IGNORECASE)
-_KIND_SUFFIX = re.compile(rf"(?<=.)[-._](?:{_KINDS})$")
-_COMMON_FOLDERS = {"/", "log", "logs", "var", "tmp", "storage", "old", "archive"}
-# Folders in /var/log that hold the logs of other programs.
-_SHARED_FOLDERS = {"supervisor", "containers", "apps", "remote", "old", "archive"}
-_KUBERNETES = re.compile(
-    r"/pods/[^/_]+_[^/_]+_[^/]+/([^/]+)/\d+\.log$|/[^/_]+_[^/_]+_([^/]+)-[0-9a-f]{64}\.log$"
 )
 
 
@@ -76,18 +64,3 @@ def rotation_number(path: str) -> int:
     """Return N for ``app.log.N``, which is larger for older files, and otherwise 0."""
     match = re.search(r"\.(\d{1,4})$", without_compression(path))
     return int(match[1]) if match else 0
-
-
-def service_of_path(path: str) -> str:
-    """Return the service that an absolute path suggests."""
-    live = PurePath(path).with_name(live_name(PurePath(path).name))
-    if match := _KUBERNETES.search(str(live)):
-        return match[1] or match[2]
-    stem, folder = _EXTENSION.sub("", live.name), live.parent.name
-    if live.parts[-4:-2] == ("var", "log") and folder not in _SHARED_FOLDERS:
-        return folder
-    if stem.startswith(f"{folder}-"):  # redis/redis-server.log
-        return folder or stem
-    if _KIND.fullmatch(stem):
-        return next((name for name in live.parts[-2::-1] if name not in _COMMON_FOLDERS), stem)
-    return _KIND_SUFFIX.sub("", stem)

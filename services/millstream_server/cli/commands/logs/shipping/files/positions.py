@@ -1,4 +1,5 @@
-"""What ``ship`` remembers about a file. These structures are stored, so their names are fixed."""
+"""What ``ship`` remembers about a file. These structures are stored, so their fields cannot be
+renamed."""
 
 from hashlib import blake2b
 
@@ -8,7 +9,7 @@ import msgspec
 MARK_BYTES = 1024
 
 
-class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
+class ContentMark(msgspec.Struct, frozen=True, omit_defaults=True):
     """A place in a file's uncompressed content, recognizable by the bytes before it."""
 
     offset: int
@@ -19,7 +20,7 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
     split_ids: tuple[tuple[str, str], ...] = ()
 
 
-class Version(msgspec.Struct, frozen=True):
+class FileVersion(msgspec.Struct, frozen=True):
     """The attributes of a file that show whether it has changed."""
 
     inode: int
@@ -27,7 +28,7 @@ class Version(msgspec.Struct, frozen=True):
     modified_ns: int
 
 
-class Position(msgspec.Struct):
+class FilePosition(msgspec.Struct):
     """How much of one file's content was acknowledged. It follows the content through rotation."""
 
     # The pattern that selected the file, and the headers of its records.
@@ -36,10 +37,10 @@ class Position(msgspec.Struct):
     service: str
     # Where the content was last seen.
     path: str
-    version: Version
-    head: Mark
+    version: FileVersion
+    head: ContentMark
     # The last one is the position. The earlier ones recognize a copy that lacks the last lines.
-    marks: list[Mark] = []
+    marks: list[ContentMark] = []
     # True if the content states a time, so that equal content elsewhere is no coincidence.
     is_distinctive: bool = False
     # True if all of ``version`` was acknowledged.
@@ -56,20 +57,20 @@ class Position(msgspec.Struct):
     may_precede_gap: bool = False
 
 
-class LogState(msgspec.Struct):
+class RotatedLogState(msgspec.Struct):
     """The positions of a live file and its rotated files."""
 
     # The pattern that selected the live file, if any.
     pattern: str | None = None
     # Rotated files up to this modification time predate the first run, and are not sent unasked.
     history_ns: int = 0
-    positions: list[Position] = []
+    positions: list[FilePosition] = []
     # In other folders, the same applies to the files before this time. Version 0.4.0 lacks it.
     watched_since_ns: int | None = None
     # The files that were reported as skipped copies.
-    copies: list[Version] = []
+    copies: list[FileVersion] = []
 
 
-def mark_after(data: bytes, offset: int) -> Mark:
+def mark_after(data: bytes, offset: int) -> ContentMark:
     """Return the mark at ``offset``, which is where ``data`` ends."""
-    return Mark(offset, blake2b(data[-MARK_BYTES:], digest_size=12).hexdigest())
+    return ContentMark(offset, blake2b(data[-MARK_BYTES:], digest_size=12).hexdigest())

@@ -23,12 +23,12 @@ from functools import cached_property
 from typing import NamedTuple
 
 from millstream_server.cli.commands.logs.shipping.files.content import (
-    Content,
+    FileContent,
     FileId,
     id_of,
     version_of,
 )
-from millstream_server.cli.commands.logs.shipping.files.context import Context
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.continuation import (
     COPY_AGE_NS_MAX,
     SUBSTANTIAL_BYTES,
@@ -37,13 +37,17 @@ from millstream_server.cli.commands.logs.shipping.files.continuation import (
     mark_in_shortened,
 )
 from millstream_server.cli.commands.logs.shipping.files.dating import has_times_before
-from millstream_server.cli.commands.logs.shipping.files.discovery import File, Listing, Match
+from millstream_server.cli.commands.logs.shipping.files.discovery import (
+    FileListing,
+    ListedFile,
+    PatternMatch,
+)
 from millstream_server.cli.commands.logs.shipping.files.head_index import HeadIndex
 from millstream_server.cli.commands.logs.shipping.files.kinship import Kinship, kinship_of
 from millstream_server.cli.commands.logs.shipping.files.names import without_compression
 from millstream_server.cli.commands.logs.shipping.files.positions import MARK_BYTES
 from millstream_server.cli.commands.logs.shipping.files.rotation import ROTATION_S, RotatedLog
-from millstream_server.cli.commands.logs.shipping.files.source import ContentChanged, Source
+from millstream_server.cli.commands.logs.shipping.files.source import ContentChanged, FileSource
 from millstream_server.logs.entries.encodings import is_binary
 
 # logrotate's `renamecopy` and Logback give a file this suffix while they copy or compress it.
@@ -60,7 +64,7 @@ class LookalikeWait:
     since_s: float
 
 
-class _Verdict(Enum):
+class _FileVerdict(Enum):
     # The file now has a position.
     ADOPTED = auto()
     # The next scan examines the file again.
@@ -71,14 +75,19 @@ class _Verdict(Enum):
 
 class _KnownSource(NamedTuple):
     log: RotatedLog
-    source: Source
+    source: FileSource
+
+
+class _Choice(NamedTuple):
+    known: _KnownSource
+    continuation: Continuation
 
 
 class _UnknownFile(NamedTuple):
     # The log among whose files it was found.
     log: RotatedLog
-    file: File
-    content: Content
+    file: ListedFile
+    content: FileContent
     head: bytes
     # True if a rotation may still be writing it.
     is_recent: bool
@@ -89,9 +98,9 @@ class FileRecognizer:
 
     def __init__(
         self,
-        context: Context,
+        context: ShipContext,
         logs: Sequence[RotatedLog],
-        listing: Listing,
+        listing: FileListing,
         waits: dict[FileId, LookalikeWait],
         now_s: float,
     ) -> None:
@@ -141,20 +150,21 @@ class FileRecognizer:
         ]
         if not sought:
             return
-        choices: list[tuple[_KnownSource, Continuation]] = []
+        choices: list[_Choice] = []
         for file in self._candidates(sought):
             # If a log has selected the file, its examination reports the error.
-            with suppress(OSError), closing(Content(file.path)) as content:
+            with suppress(OSError), closing(FileContent(file.path)) as content:
                 if id_of(content.status()) != id_of(file.status):
                     continue
                 choices += self._continuations(file, content)
         # The further a content was read, the surer is its recognition.
-        choices.sort(key=lambda pair: pair[1].rank, reverse=True)
-        for (log, source), choice in choices:
-            if source.file_id is None and id_of(choice.file.status) not in self._context.claimed:
-                log.resume(source, choice.file, choice.marks)
+        choices.sort(key=lambda choice: choice.continuation.rank, reverse=True)
+        for known, continuation in choices:
+            is_claimed = id_of(continuation.file.status) in self._context.claimed
+            if known.source.file_id is None and not is_claimed:
+                known.log.resume(known.source, continuation.file, continuation.marks)
 
-    def _candidates(self, sought: list[_KnownSource]) -> Iterator[File]:
+    def _candidates(self, sought: list[_KnownSource]) -> Iterator[ListedFile]:
         """Yield the files that may hold a sought content, each log's oldest first."""
         logs = dict.fromkeys(known.log for known in sought)
         files = {file.path: file for log in logs for file in log.list_files(self._listing)}
@@ -166,9 +176,7 @@ class FileRecognizer:
             if file.status.st_size and id_of(file.status) not in self._context.claimed:
                 yield file
 
-    def _continuations(
-        self, file: File, content: Content
-    ) -> Iterator[tuple[_KnownSource, Continuation]]:
+    def _continuations(self, file: ListedFile, content: FileContent) -> Iterator[_Choice]:
         """Yield the sought contents that a file could continue."""
         sought = [
             known
@@ -178,16 +186,16 @@ class FileRecognizer:
         if sought and not self._is_being_compressed(file, content):
             for known in sought:
                 if continuation := self._continuation(known, file, content):
-                    yield known, continuation
+                    yield _Choice(known, continuation)
 
     def _continuation(
-        self, known: _KnownSource, file: File, content: Content
+        self, known: _KnownSource, file: ListedFile, content: FileContent
     ) -> Continuation | None:
         has_just_left = known.source.position.missing_since_s is None
         kinship = self._kinship(known, file)
         return continuation_in(known.source, file, content, kinship, has_just_left=has_just_left)
 
-    def _kinship(self, known: _KnownSource, file: File) -> Kinship:
+    def _kinship(self, known: _KnownSource, file: ListedFile) -> Kinship:
         paths = known.log.live_path, known.source.position.path
         kinship = kinship_of(file, paths, self._live_names, self._listing)
         if kinship is Kinship.UNRELATED and file.path in self._shipped_live_paths:
@@ -196,7 +204,7 @@ class FileRecognizer:
 
     # ---- the remaining files
 
-    def _adopt(self, log: RotatedLog, files: list[File]) -> None:
+    def _adopt(self, log: RotatedLog, files: list[ListedFile]) -> None:
         ignored = log.ignored
         log.ignored = {}
         for file in files:
@@ -205,7 +213,10 @@ class FileRecognizer:
                 continue
             version = version_of(file.status)
             try:
-                if ignored.get(file.path) == version or self._open(log, file) is _Verdict.IGNORED:
+                if (
+                    ignored.get(file.path) == version
+                    or self._open(log, file) is _FileVerdict.IGNORED
+                ):
                     log.ignored[file.path] = version
             except (FileNotFoundError, ContentChanged):
                 log.is_stale = True
@@ -215,24 +226,27 @@ class FileRecognizer:
                     self._context.report.fail(f"cannot read {file.path}: {error.strerror}")
         log.handle_missing(self._now_s)
 
-    def _open(self, log: RotatedLog, file: File) -> _Verdict:
+    def _open(self, log: RotatedLog, file: ListedFile) -> _FileVerdict:
         match = log.match_of(file)
         if match is None and all(source.file_id for source in log.sources):
-            return _Verdict.IGNORED
+            return _FileVerdict.IGNORED
         if self._is_temporary(file):
-            return _Verdict.UNDECIDED
-        with closing(Content(file.path)) as content:
+            return _FileVerdict.UNDECIDED
+        with closing(FileContent(file.path)) as content:
             if id_of(content.status()) != id_of(file.status):
                 raise ContentChanged
             if self._is_being_compressed(file, content):
-                return _Verdict.UNDECIDED
+                return _FileVerdict.UNDECIDED
             head = content.read(0, MARK_BYTES)
             return self._examine(
                 _UnknownFile(log, file, content, head, self._is_recent(file)), match
             )
 
-    def _examine(self, unknown: _UnknownFile, match: Match | None) -> _Verdict:
-        log, file, content, head = unknown.log, unknown.file, unknown.content, unknown.head
+    def _examine(self, unknown: _UnknownFile, match: PatternMatch | None) -> _FileVerdict:
+        log = unknown.log
+        file = unknown.file
+        content = unknown.content
+        head = unknown.head
         relatives = self._known.like(head)
         present = [known for known in relatives if known.source.file_id is not None]
         missing = [known for known in relatives if known.source.file_id is None]
@@ -240,14 +254,14 @@ class FileRecognizer:
         if not all(known.log.is_settled for known in relatives):
             raise ContentChanged
         if match is None:
-            return self._as_returned(unknown, missing) or _Verdict.IGNORED
+            return self._as_returned(unknown, missing) or _FileVerdict.IGNORED
         if not (head or content.corruption):
-            return _Verdict.IGNORED
+            return _FileVerdict.IGNORED
         if is_binary(head):
             is_named = match.pattern == match.name
             report = self._context.report.fail if is_named else self._context.report.warn
             report(f"skipped {file.path}, because it is binary, not text")
-            return _Verdict.IGNORED
+            return _FileVerdict.IGNORED
         verdict = (
             self._as_replacement(unknown, present)
             or self._as_copy_in_log(unknown)
@@ -266,13 +280,14 @@ class FileRecognizer:
             raise ContentChanged
         source = log.add(file, match, content)
         self._known.add([source.position.head], _KnownSource(log, source))
-        return _Verdict.ADOPTED
+        return _FileVerdict.ADOPTED
 
     def _as_replacement(
         self, unknown: _UnknownFile, present: list[_KnownSource]
-    ) -> _Verdict | None:
+    ) -> _FileVerdict | None:
         """Recognize the successor of a file that was deleted, and that is still open."""
-        file, content = unknown.file, unknown.content
+        file = unknown.file
+        content = unknown.content
         for known in present:
             deleted = known.source.content
             if deleted is None or deleted.status().st_nlink:
@@ -286,38 +301,42 @@ class FileRecognizer:
             # The writer may still append to the deleted file, so the position moves only later.
             if content.is_start_of(deleted):
                 known.source.was_copied = True
-                return _Verdict.IGNORED
+                return _FileVerdict.IGNORED
             may_have_grown = is_timed or self._kinship(known, file) is Kinship.SAME_PATH
             if may_have_grown and deleted.is_start_of(content):
                 known.log.resume(known.source, file, continuation.marks)
-                return _Verdict.ADOPTED
+                return _FileVerdict.ADOPTED
         return None
 
-    def _as_copy_in_log(self, unknown: _UnknownFile) -> _Verdict | None:
+    def _as_copy_in_log(self, unknown: _UnknownFile) -> _FileVerdict | None:
         """Recognize a copy of the live file, or a compressed file next to its original."""
-        log, file, content = unknown.log, unknown.file, unknown.content
+        log = unknown.log
+        file = unknown.file
+        content = unknown.content
         for path in (without_compression(file.path), log.live_path):
             other = self._listing.file_at(path)
             if path == file.path or other is None or not unknown.head:
                 continue
             if not (other.match or id_of(other.status) in self._context.claimed):
                 continue
-            with suppress(PermissionError), closing(Content(path)) as original:
+            with suppress(PermissionError), closing(FileContent(path)) as original:
                 if not content.is_start_of(original):
                     continue
                 if unknown.is_recent:
-                    return _Verdict.UNDECIDED
+                    return _FileVerdict.UNDECIDED
                 if path != log.live_path or _is_surely_copy(content, original):
                     return _skip(unknown, path)
         return None
 
     def _as_copy_elsewhere(
         self, unknown: _UnknownFile, present: list[_KnownSource]
-    ) -> _Verdict | None:
+    ) -> _FileVerdict | None:
         """Recognize a copy of any file that has a position."""
-        file, content = unknown.file, unknown.content
+        file = unknown.file
+        content = unknown.content
         for known in present:
-            position, kinship = known.source.position, self._kinship(known, file)
+            position = known.source.position
+            kinship = self._kinship(known, file)
             # Without a live file, dated files are the logs of separate runs.
             has_live_file = os.path.basename(known.log.live_path) in self._live_names
             is_rotation = kinship >= Kinship.ROTATED_ELSEWHERE and has_live_file
@@ -331,23 +350,25 @@ class FileRecognizer:
                 )
                 if (is_rotation or is_packed) and content.is_start_of(original):
                     if unknown.is_recent:
-                        return _Verdict.UNDECIDED
+                        return _FileVerdict.UNDECIDED
                     is_same_file = _plain_name(file.path) == _plain_name(position.path)
                     if (is_rotation and is_same_file) or _is_surely_copy(content, original):
                         return _skip(unknown, position.path)
                 elif self._awaits_rotation(unknown, original):
-                    return _Verdict.UNDECIDED
+                    return _FileVerdict.UNDECIDED
         return None
 
-    def _as_returned(self, unknown: _UnknownFile, missing: list[_KnownSource]) -> _Verdict | None:
+    def _as_returned(
+        self, unknown: _UnknownFile, missing: list[_KnownSource]
+    ) -> _FileVerdict | None:
         """Recognize a content that was missing, as when its file system was not mounted."""
         for known in sorted(missing, key=lambda known: -known.source.marks[-1].offset):
             if continuation := self._continuation(known, unknown.file, unknown.content):
                 known.log.resume(known.source, unknown.file, continuation.marks)
-                return _Verdict.ADOPTED
+                return _FileVerdict.ADOPTED
         return None
 
-    def _as_shortened(self, unknown: _UnknownFile) -> _Verdict | None:
+    def _as_shortened(self, unknown: _UnknownFile) -> _FileVerdict | None:
         """Recognize a file whose first lines were removed."""
         for source in unknown.log.sources:
             position = source.position
@@ -355,10 +376,10 @@ class FileRecognizer:
                 continue
             if mark := mark_in_shortened(source, unknown.content):
                 unknown.log.resume_shortened(source, unknown.file, mark)
-                return _Verdict.ADOPTED
+                return _FileVerdict.ADOPTED
         return None
 
-    def _awaits_rotation(self, unknown: _UnknownFile, original: Content) -> bool:
+    def _awaits_rotation(self, unknown: _UnknownFile, original: FileContent) -> bool:
         """Return True if a file repeats another one, which may be truncated or replaced soon."""
         content = unknown.content
         if not self._context.follow or content.is_compressed or original.is_compressed:
@@ -373,7 +394,7 @@ class FileRecognizer:
             wait.since_s = self._now_s
         return abs(self._now_s - wait.since_s) < ROTATION_S
 
-    def _is_temporary(self, file: File) -> bool:
+    def _is_temporary(self, file: ListedFile) -> bool:
         """Return True for a file such as ``app.log.tmp``, until it has outlasted any rotation."""
         name = os.path.basename(file.path)
         live_name = _TEMPORARY.sub("", name)
@@ -381,16 +402,16 @@ class FileRecognizer:
             return False
         return abs(self._now_s - self._wait_of(file, 0).since_s) < _TEMPORARY_S
 
-    def _wait_of(self, file: File, original_bytes: int) -> LookalikeWait:
+    def _wait_of(self, file: ListedFile, original_bytes: int) -> LookalikeWait:
         """Continue a file's wait, or begin one."""
         file_id = id_of(file.status)
         wait = self._earlier_waits.get(file_id) or LookalikeWait(original_bytes, self._now_s)
         return self.waits.setdefault(file_id, wait)
 
-    def _is_recent(self, file: File) -> bool:
+    def _is_recent(self, file: ListedFile) -> bool:
         return self._context.follow and abs(self._now_s - file.status.st_mtime) < ROTATION_S
 
-    def _is_being_compressed(self, file: File, content: Content) -> bool:
+    def _is_being_compressed(self, file: ListedFile, content: FileContent) -> bool:
         if not self._is_recent(file):
             return False
         original = without_compression(file.path)
@@ -398,12 +419,12 @@ class FileRecognizer:
         return has_original or (content.is_compressed and content.is_corrupt())
 
 
-def _skip(copy: _UnknownFile, original_path: str) -> _Verdict:
+def _skip(copy: _UnknownFile, original_path: str) -> _FileVerdict:
     copy.log.note_copy(copy.file, original_path)
-    return _Verdict.IGNORED
+    return _FileVerdict.IGNORED
 
 
-def _is_surely_copy(start: Content, original: Content) -> bool:
+def _is_surely_copy(start: FileContent, original: FileContent) -> bool:
     """Return True if it is no coincidence that one content is the start of another."""
     size = start.size()
     if has_times_before(start, size):

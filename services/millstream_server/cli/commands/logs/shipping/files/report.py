@@ -9,7 +9,7 @@ from millstream_server.logs.entries.reader import Entry
 _REMEMBERED_MAX = 100_000
 
 
-class Report:
+class ShipReport:
     """Prints each distinct message once, and counts what was sent."""
 
     def __init__(self, output: Output) -> None:
@@ -21,6 +21,7 @@ class Report:
         self.has_resumed = False
         self._output = output
         self._printed: set[str] = set()
+        # Empty, or the earliest and the latest timestamp.
         self._span_ms: tuple[int, ...] = ()
 
     def note(self, text: str) -> None:
@@ -66,7 +67,8 @@ class Report:
         if self.has_resumed:
             output.note("skipped the lines that were already sent; --again sends them again")
         if self.records and not dry_run:
-            since, until = _iso(self._span_ms[0]), _iso(self._span_ms[1] + 1000)
+            since = _iso(min(self._span_ms))
+            until = _iso(max(self._span_ms) + 1000)
             output.note(f"to see them: millstream search {topic} --since {since} --until {until}")
 
 

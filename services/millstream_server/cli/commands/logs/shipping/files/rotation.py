@@ -1,47 +1,54 @@
 """Keeps track of which file holds which content, as one log is rotated.
 
-A position stays with its inode while that holds the marked bytes. Otherwise its content is sought,
-and ``FileRecognizer`` moves the position to a file that has these bytes. If it finds none within a
-few seconds, the gap is reported.
+A position stays with its inode while that holds the marked bytes, as when ``app.log`` is renamed to
+``app.log.1``. If that file is then replaced by ``app.log.1.gz``, its content is *sought*, and
+``FileRecognizer`` moves the position to a file that has these bytes. If it finds none within a few
+seconds, the gap is reported.
 """
 
 import os
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
 
-from millstream_server.cli.commands.logs.shipping.files.content import Content, id_of, version_of
-from millstream_server.cli.commands.logs.shipping.files.context import Context
+from millstream_server.cli.commands.logs.shipping.files.content import (
+    FileContent,
+    id_of,
+    version_of,
+)
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.continuation import SUBSTANTIAL_BYTES
 from millstream_server.cli.commands.logs.shipping.files.dating import has_times_before
 from millstream_server.cli.commands.logs.shipping.files.discovery import (
     UNWATCHED_S,
-    File,
-    Listing,
-    Match,
+    FileListing,
+    ListedFile,
+    PatternMatch,
     age_order,
 )
-from millstream_server.cli.commands.logs.shipping.files.docker import container_name
 from millstream_server.cli.commands.logs.shipping.files.names import (
     is_in_rotated_folder,
     is_rotated,
     live_name,
     live_path_of,
     rotation_number,
-    service_of_path,
     without_compression,
 )
 from millstream_server.cli.commands.logs.shipping.files.positions import (
     MARK_BYTES,
-    LogState,
-    Mark,
-    Position,
-    Version,
+    ContentMark,
+    FilePosition,
+    FileVersion,
+    RotatedLogState,
     mark_after,
+)
+from millstream_server.cli.commands.logs.shipping.files.services import (
+    container_name,
+    service_of_path,
 )
 from millstream_server.cli.commands.logs.shipping.files.source import (
     ABANDONED_S,
     ContentChanged,
-    Source,
+    FileSource,
 )
 
 #: The steps of one rotation are at most this far apart.
@@ -56,36 +63,36 @@ _MISSING_COUNT_MAX = 100
 class RotatedLog:
     """A live file and its rotated files."""
 
-    def __init__(self, context: Context, live_path: str, state: LogState) -> None:
+    def __init__(self, context: ShipContext, live_path: str, state: RotatedLogState) -> None:
         #: True if a file changed during its use, so that reading must wait for a new listing.
         self.is_stale = False
         self.live_path = live_path
         #: The versions of the files that need no position, by their path.
-        self.ignored: dict[str, Version] = {}
+        self.ignored: dict[str, FileVersion] = {}
         self._context = context
         self._state = state
-        self._sources = [Source(context, live_path, position) for position in state.positions]
+        self._sources = [FileSource(context, live_path, position) for position in state.positions]
         # The sources that this run sends.
-        self._selected: set[Source] = set()
+        self._selected: set[FileSource] = set()
         # Sources that have just left their file, and since when a copy has been sought.
-        self._sought: dict[Source, float | None] = {}
+        self._sought: dict[FileSource, float | None] = {}
         self._located_s = 0.0
-        self._unreadable: set[Source] = set()
-        self._files: list[File] = []
-        self._listed: tuple[Listing, list[str]] | None = None
+        self._unreadable: set[FileSource] = set()
+        self._files: list[ListedFile] = []
+        self._listed: tuple[FileListing, list[str]] | None = None
         self._archive_places: list[str] = []
         # The link that names the live file. Its name also gives the rotated files their service.
-        self._link_match: Match | None = None
+        self._link_match: PatternMatch | None = None
         # Changes with every rotation, and only then are the subfolders listed again.
         self._layout: object = None
         # Deleted or moved files that are open, and that no listing will show again.
-        self._out_of_sight: set[Source] = set()
+        self._out_of_sight: set[FileSource] = set()
         # The time of the first scan of this run, or of the first one after a stall.
         self._resumed_s = 0.0
         self._report_lost_buffers()
 
     @property
-    def state(self) -> LogState | None:
+    def state(self) -> RotatedLogState | None:
         """What to store, or None if nothing remains of the log."""
         self._state.positions = [source.position for source in self._sources]
         return self._state if self._sources or self._files else None
@@ -96,12 +103,12 @@ class RotatedLog:
         return any(source.has_unread or source.holds_lines for source in self._readable())
 
     @property
-    def sources(self) -> Collection[Source]:
+    def sources(self) -> Collection[FileSource]:
         """The contents that have a position, oldest first."""
         return self._sources
 
     @property
-    def sought(self) -> Collection[Source]:
+    def sought(self) -> Collection[FileSource]:
         """The contents that have just left their files."""
         return self._sought.keys()
 
@@ -121,7 +128,7 @@ class RotatedLog:
         )
         return not (self.is_stale or is_doubted)
 
-    def locate(self, listing: Listing, now_s: float) -> None:
+    def locate(self, listing: FileListing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
         self.is_stale = False
         if now_s - self._located_s > UNWATCHED_S:
@@ -136,7 +143,7 @@ class RotatedLog:
                 with self._using(source):
                     self._locate(source, file, now_s)
 
-    def list_files(self, listing: Listing) -> list[File]:
+    def list_files(self, listing: FileListing) -> list[ListedFile]:
         """Return the live file and its rotated files, also those in other folders, oldest first."""
         places = self._places(listing)
         if self._listed != (listing, places):
@@ -166,14 +173,14 @@ class RotatedLog:
         return False
 
     @contextmanager
-    def opened(self, source: Source) -> Iterator[Content]:
+    def opened(self, source: FileSource) -> Iterator[FileContent]:
         """Lend a source's file. Raises OSError and ContentChanged."""
         try:
             yield source.open()
         finally:
             source.rest()
 
-    def verify(self, source: Source) -> None:
+    def verify(self, source: FileSource) -> None:
         """Make the log stale if a file no longer holds what was read from it."""
         if source.file_id is not None:
             with self._using(source):
@@ -185,7 +192,7 @@ class RotatedLog:
             if source.position.path == self.live_path:
                 self.verify(source)
 
-    def rebase(self, state: LogState) -> None:
+    def rebase(self, state: RotatedLogState) -> None:
         """Continue from another destination's positions, and keep the files that are open.
         Nothing may have been read yet."""
         stored = list(state.positions)
@@ -199,7 +206,7 @@ class RotatedLog:
             is_resent = self._context.again and source.position.pattern in self._context.patterns
             source.rebase(None if is_resent else equal)
             kept.append(source)
-        self._sources = [Source(self._context, self.live_path, each) for each in stored] + kept
+        self._sources = [FileSource(self._context, self.live_path, each) for each in stored] + kept
         if state.pattern is not None:
             self._state = state
         self._context.changed.add(self.live_path)
@@ -210,7 +217,7 @@ class RotatedLog:
         for source in self._sources:
             source.detach()
 
-    def release(self, source: Source) -> None:
+    def release(self, source: FileSource) -> None:
         """Close a deleted file. Its unread lines are lost, unless a copy is found."""
         source.was_released = True
         self._lose(source)
@@ -240,7 +247,7 @@ class RotatedLog:
         for source in [] if self.is_stale else list(self._sought):
             self._give_up(source)
 
-    def note_copy(self, file: File, original_path: str) -> None:
+    def note_copy(self, file: ListedFile, original_path: str) -> None:
         """Report that a file is skipped as a copy, unless an earlier run did."""
         version = version_of(file.status)
         if version in self._state.copies:
@@ -255,13 +262,13 @@ class RotatedLog:
         for source in self._sources:
             source.close()
 
-    def _readable(self) -> Iterator[Source]:
+    def _readable(self) -> Iterator[FileSource]:
         for source in self._sources:
             if source.file_id and source in self._selected and source not in self._unreadable:
                 yield source
 
     @contextmanager
-    def _using(self, source: Source) -> Iterator[None]:
+    def _using(self, source: FileSource) -> Iterator[None]:
         try:
             yield
         except ContentChanged:
@@ -272,7 +279,7 @@ class RotatedLog:
             self._context.report.fail(f"cannot read {source.position.path}: {error.strerror}")
         source.rest()
 
-    def _lose(self, source: Source) -> None:
+    def _lose(self, source: FileSource) -> None:
         source.detach()
         self._sought[source] = None
         self.is_stale = True
@@ -281,7 +288,7 @@ class RotatedLog:
 
     # ---- known content
 
-    def _places(self, listing: Listing) -> list[str]:
+    def _places(self, listing: FileListing) -> list[str]:
         """Return the other live paths whose rotated files are this log's, such as ``old/app.log``.
 
         These are the places to which a known content was rotated, the usual subfolders, and the
@@ -324,7 +331,7 @@ class RotatedLog:
             state.pattern = live.match.pattern
             self._context.changed.add(self.live_path)
 
-    def _find(self, source: Source, listing: Listing) -> File | None:
+    def _find(self, source: FileSource, listing: FileListing) -> ListedFile | None:
         """Return the file with a source's inode that is not among the log's files."""
         inode = source.position.version.inode
         file = listing.file_at(source.position.path)
@@ -338,12 +345,14 @@ class RotatedLog:
             self._out_of_sight.add(source)
         return file
 
-    def _locate(self, source: Source, file: File | None, now_s: float) -> None:
+    def _locate(self, source: FileSource, file: ListedFile | None, now_s: float) -> None:
         position = source.position
         if file is not None:
-            path, status = file.path, file.status
+            path = file.path
+            status = file.status
         elif source.content is not None:
-            path, status = position.path, source.content.status()
+            path = position.path
+            status = source.content.status()
         else:
             raise ContentChanged
         has_changed = version_of(status) != position.version
@@ -361,7 +370,8 @@ class RotatedLog:
             if id_of(status) in self._context.claimed or not is_related:
                 raise ContentChanged
             source.claim(status)
-        old_path, position.path = position.path, path
+        old_path = position.path
+        position.path = path
         try:
             if has_changed:
                 if source.content is not None and source.content.is_compressed:
@@ -380,7 +390,7 @@ class RotatedLog:
         if status.st_nlink == 0:
             self._hold_deleted(source, now_s)
 
-    def _hold_deleted(self, source: Source, now_s: float) -> None:
+    def _hold_deleted(self, source: FileSource, now_s: float) -> None:
         """Keep a deleted file open until its writer is quiet and its lines are acknowledged."""
         is_quiet = not source.has_unread and now_s - source.active_s >= ABANDONED_S
         if is_quiet:
@@ -392,7 +402,7 @@ class RotatedLog:
         else:
             source.deleted_wait_s = None
 
-    def _awaits_growth(self, source: Source, status: os.stat_result, now_s: float) -> bool:
+    def _awaits_growth(self, source: FileSource, status: os.stat_result, now_s: float) -> bool:
         """Return True if a later scan must judge a change. Raises ContentChanged for a rewrite."""
         # Compressors set the modification time back to that of the original.
         if (
@@ -405,8 +415,9 @@ class RotatedLog:
             return True
         raise ContentChanged
 
-    def _select(self, source: Source, match: Match | None) -> None:
-        position, context = source.position, self._context
+    def _select(self, source: FileSource, match: PatternMatch | None) -> None:
+        position = source.position
+        context = self._context
         if source in self._selected:
             return
         if match:
@@ -423,7 +434,7 @@ class RotatedLog:
 
     # ---- unknown files
 
-    def match_of(self, file: File) -> Match | None:
+    def match_of(self, file: ListedFile) -> PatternMatch | None:
         """Return how a file is selected. A file that was live after the first run counts too."""
         state = self._state
         if file.match or state.pattern is None or state.pattern not in self._context.patterns:
@@ -434,34 +445,37 @@ class RotatedLog:
             return None
         if modified_ns <= state.history_ns:
             return None
-        return self._link_match or Match(state.pattern, self.live_path)
+        return self._link_match or PatternMatch(state.pattern, self.live_path)
 
-    def add(self, file: File, match: Match, content: Content) -> Source:
+    def add(self, file: ListedFile, match: PatternMatch, content: FileContent) -> FileSource:
         """Give a file a new position. Raises OSError."""
-        context, version = self._context, version_of(file.status)
+        context = self._context
+        version = version_of(file.status)
         head = content.read(0, MARK_BYTES)
         service = container_name(file.path, context.report) or service_of_path(match.name)
-        position = Position(*match, service, file.path, version, mark_after(head, len(head)))
+        position = FilePosition(*match, service, file.path, version, mark_after(head, len(head)))
         position.is_distinctive = has_times_before(content, 0)
         for moved in context.known.moved(head, file.status):
             is_same = moved.is_distinctive or moved.version == version
             if is_same and moved.marks and content.has(moved.marks[-1]):
-                position.marks, position.is_distinctive = moved.marks, moved.is_distinctive
+                position.marks = moved.marks
+                position.is_distinctive = moved.is_distinctive
                 position.split_seed = moved.split_seed
         self._check_continuity(file, match)
-        source = Source(context, self.live_path, position)
+        source = FileSource(context, self.live_path, position)
         # A newly found rotated file is older than a live file that is still unread.
         index = len(self._sources)
         order = age_order(file.path, self.live_path)
-        while index and (last := self._sources[index - 1]).is_new:
-            if age_order(last.position.path, self.live_path) <= order:
+        while index:
+            last = self._sources[index - 1]
+            if not last.is_new or age_order(last.position.path, self.live_path) <= order:
                 break
             index -= 1
         self._sources.insert(index, source)
         self._attach(source, file._replace(match=match), source.marks)
         return source
 
-    def _check_continuity(self, file: File, match: Match) -> None:
+    def _check_continuity(self, file: ListedFile, match: PatternMatch) -> None:
         """Note whether files may have come and gone between a new content and the one before it.
 
         Retention removes the oldest files first, so nothing is missing while that one exists.
@@ -487,11 +501,11 @@ class RotatedLog:
         elif is_doubtful and has_stalled and self.is_watched and is_rotated(file.path):
             self._report_unseen_files(position)
 
-    def resume(self, source: Source, file: File, marks: list[Mark]) -> None:
+    def resume(self, source: FileSource, file: ListedFile, marks: list[ContentMark]) -> None:
         """Move a position to a file that has the last of ``marks``."""
         position = source.position
         try:
-            with closing(Content(file.path)) as copy:
+            with closing(FileContent(file.path)) as copy:
                 marks = source.marks_in_copy(copy, marks)
                 head = copy.read(0, MARK_BYTES)
                 lost_from = self._end_of_short_copy(source, copy)
@@ -508,14 +522,14 @@ class RotatedLog:
         position.head = mark_after(head, len(head))
         self._attach(source, file, marks)
 
-    def resume_shortened(self, source: Source, file: File, mark: Mark) -> None:
+    def resume_shortened(self, source: FileSource, file: ListedFile, mark: ContentMark) -> None:
         """Move a position to the same line of a file that has lost its first lines."""
         source.detach()
         source.renew_seed()
         source.attach(file.path, file.status, [mark])
         self.resume(source, file, [mark])
 
-    def _end_of_short_copy(self, source: Source, copy: Content) -> int | None:
+    def _end_of_short_copy(self, source: FileSource, copy: FileContent) -> int | None:
         """Return the offset from which lines were seen that were neither read nor copied."""
         position = source.position
         if not source.has_unread or is_rotated(position.path) or copy.is_preallocated():
@@ -525,7 +539,7 @@ class RotatedLog:
         end = max(copy.size(), source.marks[-1].offset)
         return end if end < position.version.size and has_times_before(copy, copy.size()) else None
 
-    def _attach(self, source: Source, file: File, marks: list[Mark]) -> None:
+    def _attach(self, source: FileSource, file: ListedFile, marks: list[ContentMark]) -> None:
         self._sought.pop(source, None)
         self._context.changed.add(self.live_path)
         source.attach(file.path, file.status, marks)
@@ -553,12 +567,13 @@ class RotatedLog:
                 self._selected.discard(source)
                 self._context.changed.add(self.live_path)
 
-    def _give_up(self, source: Source) -> None:
+    def _give_up(self, source: FileSource) -> None:
         """Stop seeking a copy, and report the lines that may be lost."""
         del self._sought[source]
         source.position.missing_since_s = self._located_s
         self._context.changed.add(self.live_path)
-        position, offset = source.position, source.marks[-1].offset
+        position = source.position
+        offset = source.marks[-1].offset
         is_compressed = without_compression(position.path) != position.path
         is_certain = source.has_unread and (is_compressed or position.version.size > offset)
         if source.has_unacknowledged:
@@ -579,7 +594,7 @@ class RotatedLog:
         elif position.may_precede_gap and not source.was_copied:
             self._report_unseen_files(position)
 
-    def _report_unseen_files(self, previous: Position) -> None:
+    def _report_unseen_files(self, previous: FilePosition) -> None:
         self._context.report.gap(
             f"{self.live_path} was rotated while ship was stopped or stalled, and the file that "
             f"was last seen as {previous.path} was removed; any later files that were also removed "
@@ -602,9 +617,9 @@ class RotatedLog:
                 self._context.changed.add(self.live_path)
 
 
-def _modified_ns(source: Source) -> int:
+def _modified_ns(source: FileSource) -> int:
     return source.position.version.modified_ns
 
 
-def _is_named_by_link(file: File) -> bool:
+def _is_named_by_link(file: ListedFile) -> bool:
     return file.match is not None and os.path.islink(file.match.name)

@@ -10,12 +10,12 @@ from types import FrameType
 
 from millstream import MillstreamError
 from millstream_server.cli.commands.logs.shipping.advice import topic_advice
-from millstream_server.cli.commands.logs.shipping.files.connection import Connection
-from millstream_server.cli.commands.logs.shipping.files.context import Context
-from millstream_server.cli.commands.logs.shipping.files.report import Report
-from millstream_server.cli.commands.logs.shipping.files.sender import Sender
+from millstream_server.cli.commands.logs.shipping.files.connection import BackgroundConnector
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
+from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
+from millstream_server.cli.commands.logs.shipping.files.sender import FileSender
 from millstream_server.cli.commands.logs.shipping.files.store import PositionStore, unidentified
-from millstream_server.cli.commands.logs.shipping.files.tracker import Tracker
+from millstream_server.cli.commands.logs.shipping.files.tracker import LogTracker
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
@@ -51,11 +51,13 @@ def ship_files(
 ) -> None:
     """Send the files that the patterns match. Raises CommandError, MillstreamError or Finished."""
     patterns = dict.fromkeys(os.path.abspath(os.path.expanduser(name)) for name in files)
-    report = Report(invocation.output)
+    report = ShipReport(invocation.output)
     spare = raise_descriptor_limit() - _RESERVED_DESCRIPTORS
     with ExitStack() as stack:
-        sender = stack.enter_context(closing(Sender(invocation, options.topic)))
-        connection = Connection(sender, invocation.bootstrap_servers, report, is_patient=follow)
+        sender = stack.enter_context(closing(FileSender(invocation, options.topic)))
+        connection = BackgroundConnector(
+            sender, invocation.bootstrap_servers, report, is_patient=follow
+        )
         stack.callback(connection.cancel)
         is_connected = connection.wait(_SCAN_S if follow else None)
         if advice := topic_advice(options.topic):
@@ -68,7 +70,7 @@ def ship_files(
             store.switch_to(sender.destination)
         else:
             store.assume_last_destination()
-        context = Context(
+        context = ShipContext(
             options,
             patterns,
             follow,
@@ -78,10 +80,10 @@ def ship_files(
             spare,
             deleted_bytes_max=deleted_bytes_max,
         )
-        tracker = stack.enter_context(closing(Tracker(context, store)))
+        tracker = stack.enter_context(closing(LogTracker(context, store)))
         signals = stack.enter_context(_deferred_signals())
         try:
-            _Loop(invocation, context, tracker, sender).run(connection, signals)
+            _ShipLoop(invocation, context, tracker, sender).run(connection, signals)
         except MillstreamError as error:
             text = sentence_of(error, invocation.bootstrap_servers)
             raise CommandError(f"{text}; {_RESUME}", exit_code_of(error)) from error
@@ -116,23 +118,26 @@ def _deferred_signals() -> Iterator[list[int]]:
         handlers[received[0]](received[0], None)
 
 
-class _Loop:
+class _ShipLoop:
     """Alternates between scanning, reading, and waiting for the cluster."""
 
     def __init__(
-        self, invocation: Invocation, context: Context, tracker: Tracker, sender: Sender
+        self, invocation: Invocation, context: ShipContext, tracker: LogTracker, sender: FileSender
     ) -> None:
         self._invocation = invocation
         self._context = context
         self._tracker = tracker
         self._sender = sender
-        self._scan_due_s = self._save_due_s = 0.0
+        self._scan_due_s = 0.0
+        self._save_due_s = 0.0
         self._scan_cost_s = 0.0
         self._is_stalled = False
 
-    def run(self, connection: Connection, signals: Collection[int]) -> None:
+    def run(self, connection: BackgroundConnector, signals: Collection[int]) -> None:
         """Run until the files are sent, or until ``signals`` is not empty."""
-        tracker, sender, follow = self._tracker, self._sender, self._context.follow
+        tracker = self._tracker
+        sender = self._sender
+        follow = self._context.follow
         self._scan()
         self._report_unmatched()
         # Scans open the files and follow their rotation, also before the cluster is reachable.
@@ -196,12 +201,14 @@ class _Loop:
 
     def _settle(self, timeout_s: float) -> None:
         reason = self._sender.settle(timeout_s)
-        stalled_s, output = self._sender.stalled_s, self._invocation.output
+        stalled_s = self._sender.stalled_s
+        output = self._invocation.output
         # A quota only slows the delivery down.
         may_wait = self._context.follow or reason is None or "quota" in reason.details
         if reason and not may_wait and stalled_s >= self._invocation.timeout_s:
             raise reason
-        was_stalled, self._is_stalled = self._is_stalled, stalled_s >= _STALL_S
+        was_stalled = self._is_stalled
+        self._is_stalled = stalled_s >= _STALL_S
         if reason and self._is_stalled and not was_stalled:
             output.warn(f"millstream: the lines wait for the cluster: {reason.message}")
         elif was_stalled and not self._is_stalled:

@@ -43,7 +43,7 @@ class _Portion(NamedTuple):
     done: Callable[[], None]
 
 
-class Sender:
+class FileSender:
     """A sink with a producer. Its methods raise MillstreamError."""
 
     def __init__(self, invocation: Invocation, topic: str) -> None:
@@ -82,14 +82,17 @@ class Sender:
     ) -> None:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
         assert self._producer is not None
-        send, topic = self._producer.send, self._topic
-        receipts, batch = [], None
+        send = self._producer.send
+        topic = self._topic
+        receipts = []
+        batch = None
         last_own: Headers = ()
         combined = headers
         size = len(entries) * (len(key) + headers_bytes(headers))
         for value, timestamp_ms, own in () if self._dry_run else entries:
             if own != last_own:  # The producer converts the same tuple only once.
-                last_own, combined = own, headers + own
+                last_own = own
+                combined = headers + own
             receipt = send(topic, value, key, combined, None, timestamp_ms)
             size += len(value)
             if receipt[0] is not batch:
@@ -116,7 +119,8 @@ class Sender:
                 receipts.pop(0)
             self._pending.popleft()
             self._pending_bytes -= size
-            self._progressed_s, timeout_s = monotonic(), 0
+            self._progressed_s = monotonic()
+            timeout_s = 0
             done()
         return None
 

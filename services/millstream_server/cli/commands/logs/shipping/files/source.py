@@ -1,4 +1,10 @@
-"""Reads the content of one file, and advances its position as the entries are acknowledged."""
+"""Reads the content of one file, and advances its position as the entries are acknowledged.
+
+A source has three offsets. In a growing ``app.log``, it may have read 5,000 bytes, of which the
+last 200 are held because a traceback may continue. Its last mark is then at 4,800, where the sent
+entries end. The stored position moves to that mark only after the cluster has acknowledged them,
+so a restart can duplicate lines, but never skips one.
+"""
 
 import os
 
@@ -6,12 +12,12 @@ from msgspec.structs import replace
 
 from millstream_server.cli.commands.logs.shipping.advice import time_advice
 from millstream_server.cli.commands.logs.shipping.files.content import (
-    Content,
+    FileContent,
     FileId,
     id_of,
     version_of,
 )
-from millstream_server.cli.commands.logs.shipping.files.context import Context
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.dating import (
     end_of_old_copy_ms,
     has_day_first,
@@ -19,8 +25,8 @@ from millstream_server.cli.commands.logs.shipping.files.dating import (
 )
 from millstream_server.cli.commands.logs.shipping.files.positions import (
     MARK_BYTES,
-    Mark,
-    Position,
+    ContentMark,
+    FilePosition,
     mark_after,
 )
 from millstream_server.cli.invocation.failures import CommandError
@@ -43,14 +49,14 @@ class ContentChanged(Exception):
     """The file no longer holds the bytes that were read from it."""
 
 
-class Source:
+class FileSource:
     """The content behind one position. Methods that read raise OSError and ContentChanged."""
 
-    def __init__(self, context: Context, live_path: str, position: Position) -> None:
+    def __init__(self, context: ShipContext, live_path: str, position: FilePosition) -> None:
         self.position = position
         #: None while no file is known to hold the content.
         self.file_id: FileId | None = None
-        self.content: Content | None = None
+        self.content: FileContent | None = None
         #: Like the position's marks, but including the unacknowledged entries.
         self.marks = position.marks or [_START]
         self.has_unread = not position.is_complete
@@ -82,7 +88,7 @@ class Source:
         self._has_sent = False
         self._unacknowledged_count = 0
         # The previous file, until the line that a container began there is sent from this one.
-        self._predecessor: Source | None = None
+        self._predecessor: FileSource | None = None
         if not position.split_seed:
             self.renew_seed()
 
@@ -134,12 +140,14 @@ class Source:
         self.file_id = id_of(status)
         self._context.claimed.add(self.file_id)
 
-    def attach(self, path: str, status: os.stat_result, marks: list[Mark]) -> None:
+    def attach(self, path: str, status: os.stat_result, marks: list[ContentMark]) -> None:
         """Continue in a file that has the last of ``marks``."""
         self.claim(status)
         self.has_unread = True
         self.was_released = False
-        self.marks, self._reader, self._offset = marks, None, marks[-1].offset
+        self.marks = marks
+        self._reader = None
+        self._offset = marks[-1].offset
         self.position.missing_since_s = None
         self.position.buffered_end = 0
         self.position.is_displaced = False
@@ -155,19 +163,22 @@ class Source:
 
     def observe(self, path: str, status: os.stat_result) -> None:
         """Note the file's current name and size."""
-        position, version = self.position, version_of(status)
+        position = self.position
+        version = version_of(status)
         if (path, version) != (position.path, position.version):
             self._context.changed.add(self._live_path)
         if version != position.version:
-            self.has_unread, position.is_complete = True, False
-        position.path, position.version = path, version
+            self.has_unread = True
+            position.is_complete = False
+        position.path = path
+        position.version = version
         self.doubted_s = None
 
-    def open(self) -> Content:
+    def open(self) -> FileContent:
         """Return the open file. Call ``rest`` after using it."""
         if self.content is None:
             try:
-                self.content = Content(self.position.path)
+                self.content = FileContent(self.position.path)
             except FileNotFoundError:
                 raise ContentChanged from None
             self._context.spare_descriptors -= 1
@@ -215,7 +226,9 @@ class Source:
 
     def restart(self) -> None:
         """Forget that anything was sent."""
-        self.marks, self._offset, self.has_unread = [_START], 0, True
+        self.marks = [_START]
+        self._offset = 0
+        self.has_unread = True
 
     def rewind(self) -> None:
         """Return to the stored position, and expect no more acknowledgements."""
@@ -225,7 +238,7 @@ class Source:
         self._reader = None
         self._unacknowledged_count = 0
 
-    def has_content_of(self, other: Position) -> bool:
+    def has_content_of(self, other: FilePosition) -> bool:
         """Return True if another destination's position belongs to this content."""
         own = self.position
         is_same_file = own.version.inode == other.version.inode
@@ -241,7 +254,7 @@ class Source:
         finally:
             self.rest()
 
-    def rebase(self, other: Position | None) -> None:
+    def rebase(self, other: FilePosition | None) -> None:
         """Take over what another position has acknowledged, or else begin at the start."""
         position = self.position
         if other is None:
@@ -253,11 +266,11 @@ class Source:
             position.split_seed = other.split_seed or position.split_seed
         self.rewind()
 
-    def continue_after(self, previous: "Source") -> None:
+    def continue_after(self, previous: "FileSource") -> None:
         """Complete the line that a rotation has interrupted, if the previous file ends with one."""
         self._predecessor = previous if previous.ends_inside_line else None
 
-    def marks_in_copy(self, copy: Content, marks: list[Mark]) -> list[Mark]:
+    def marks_in_copy(self, copy: FileContent, marks: list[ContentMark]) -> list[ContentMark]:
         """Send the held lines if a copy that has ``marks`` lacks some. Returns where to resume."""
         if not self.holds_lines or copy.reaches(self._offset):
             return marks
@@ -280,7 +293,8 @@ class Source:
         head = self.position.head
         if not data.startswith(known) or not (content.is_compressed or content.has(head)):
             raise ContentChanged
-        if self._offset <= MARK_BYTES and head.offset < len(start := data[:MARK_BYTES]):
+        start = data[:MARK_BYTES]
+        if self._offset <= MARK_BYTES and head.offset < len(start):
             self.position.head = mark_after(start, len(start))
         data = data[len(known) :]
         line_count = data.count(b"\n")
@@ -326,14 +340,15 @@ class Source:
             return
         entries = reader.finish(self._written_ms)
         self._send(reader, entries, reader.unfinished_bytes)
-        self._reader, self._window = None, b""
+        self._reader = None
+        self._window = b""
         if entries and not (self.position.is_distinctive or self._context.follow):
             self._context.report.note(
                 f"{self.position.name}: found no times in the lines, so they get the time at which "
                 "the file was last modified"
             )
 
-    def _start(self, content: Content, now_s: float) -> EntryReader:
+    def _start(self, content: FileContent, now_s: float) -> EntryReader:
         head = content.read(0, MARK_BYTES)
         encoding = encoding_of(head) if len(head) > 3 else None
         zone = self._context.options.zone
@@ -363,7 +378,9 @@ class Source:
         return self._reader
 
     def _send(self, reader: EntryReader, entries: list[Entry], unfinished_bytes: int = 0) -> None:
-        position, context, offset = self.position, self._context, reader.position
+        position = self.position
+        context = self._context
+        offset = reader.position
         end = len(self._window) - (self._offset - offset)
         start = max(0, end - MARK_BYTES)
         if offset > self.marks[-1].offset:
@@ -377,7 +394,9 @@ class Source:
         position.is_distinctive |= reader.timed_count > 0
         if entries:
             self._report(reader, entries)
-        marks, version, count = self.marks, position.version, len(entries)
+        marks = self.marks
+        version = position.version
+        count = len(entries)
         is_corrupt = self.content is not None and self.content.corruption
         is_complete = offset == self._offset and not (self.has_unread or is_corrupt)
 
@@ -406,7 +425,8 @@ class Source:
             self.finish()
 
     def _report(self, reader: EntryReader, entries: list[Entry]) -> None:
-        report, name = self._context.report, self.position.name
+        report = self._context.report
+        name = self.position.name
         report.add_times(entries)
         if reader.splits:
             report.warn(

@@ -1,7 +1,7 @@
 """Stores positions in SQLite, and lets only one process ship a log to a topic.
 
-``positions.db`` has one row for each destination and live file, with a ``LogState`` as JSON. The
-format's version is SQLite's ``user_version``.
+``positions.db`` has one row for each destination and live file, with a ``RotatedLogState`` as
+JSON. The format's version is SQLite's ``user_version``.
 """
 
 import fcntl
@@ -15,7 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from millstream_server.cli.commands.logs.shipping.files.positions import LogState
+from millstream_server.cli.commands.logs.shipping.files.positions import RotatedLogState
 from millstream_server.cli.invocation.failures import CommandError
 
 _VERSION = 1
@@ -90,7 +90,7 @@ class PositionStore:
             )
             database.execute("DELETE FROM logs WHERE destination = ?", (provisional,))
 
-    def load_all(self) -> dict[str, LogState]:
+    def load_all(self) -> dict[str, RotatedLogState]:
         """Return the state of every log, by the path of its live file."""
         with self._explained():
             rows = self._database.execute(
@@ -98,7 +98,7 @@ class PositionStore:
             )
             return {os.fsdecode(path): _decode(state) for path, state in rows.fetchall()}
 
-    def acquire(self, path: str) -> LogState | None:
+    def acquire(self, path: str) -> RotatedLogState | None:
         """Lock a log and return its state, or return None if another process has the lock."""
         with self._explained():
             try:
@@ -108,9 +108,9 @@ class PositionStore:
             rows = self._database.execute(
                 "SELECT state FROM logs WHERE destination = ? AND path = ?", self._key(path)
             ).fetchall()
-            return _decode(rows[0][0]) if rows else LogState()
+            return _decode(rows[0][0]) if rows else RotatedLogState()
 
-    def save(self, states: Mapping[str, LogState | None]) -> None:
+    def save(self, states: Mapping[str, RotatedLogState | None]) -> None:
         """Store states in one transaction. None deletes a log's state and releases its lock."""
         if self._locks is None:
             return
@@ -150,5 +150,5 @@ class PositionStore:
             ) from error
 
 
-def _decode(text: str) -> LogState:
-    return msgspec.convert(json.loads(text), LogState)
+def _decode(text: str) -> RotatedLogState:
+    return msgspec.convert(json.loads(text), RotatedLogState)

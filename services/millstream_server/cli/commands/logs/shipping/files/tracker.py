@@ -4,9 +4,9 @@ import os
 from collections import deque
 
 from millstream_server.cli.commands.logs.shipping.files.content import FileId
-from millstream_server.cli.commands.logs.shipping.files.context import Context
+from millstream_server.cli.commands.logs.shipping.files.context import ShipContext
 from millstream_server.cli.commands.logs.shipping.files.deleted_space import DeletedSpaceGuard
-from millstream_server.cli.commands.logs.shipping.files.discovery import Listing
+from millstream_server.cli.commands.logs.shipping.files.discovery import FileListing
 from millstream_server.cli.commands.logs.shipping.files.links import LinkFollower
 from millstream_server.cli.commands.logs.shipping.files.recognition import (
     FileRecognizer,
@@ -19,10 +19,10 @@ from millstream_server.cli.commands.logs.shipping.files.store import PositionSto
 _TURNS_MAX = 16
 
 
-class Tracker:
+class LogTracker:
     """Its owner calls ``scan``, ``read`` and ``save`` repeatedly, with the time since 1970."""
 
-    def __init__(self, context: Context, store: PositionStore) -> None:
+    def __init__(self, context: ShipContext, store: PositionStore) -> None:
         #: The live paths of the logs that another process is shipping.
         self.locked: set[str] = set()
         #: The patterns that select nothing.
@@ -130,13 +130,14 @@ class Tracker:
 
     def _scan(self, now_s: float) -> None:
         context = self._context
-        listing = Listing(context.patterns, self._state_prefix, context.report)
+        listing = FileListing(context.patterns, self._state_prefix, context.report)
         self.unmatched = listing.unmatched
         self._links.add_passed_targets(listing, now_s)
         for path in (*listing.matches, *self.locked):
             if path in self._logs:
                 continue
-            if (state := self._store.acquire(path)) is None:
+            state = self._store.acquire(path)
+            if state is None:
                 self.locked.add(path)
             else:
                 self.locked.discard(path)

@@ -12,10 +12,11 @@ from millstream_server.cli.commands.logs.shipping.pipes.signal_witness import Si
 from millstream_server.cli.invocation.failures import CommandError
 
 # The exit codes of a shell.
-_EXIT_NOT_EXECUTABLE, _EXIT_NOT_FOUND = 126, 127
+_EXIT_NOT_EXECUTABLE = 126
+_EXIT_NOT_FOUND = 127
 
 
-class Child:
+class ChildCommand:
     """A command that shares this process's stdin and process group, and so its terminal."""
 
     def __init__(self) -> None:

@@ -17,7 +17,8 @@ _EXTENSION = re.compile(r"\.(py|[cm]?js|ts|rb|pl|php|jar|dll|sh)$")
 
 def service_of_command(command: Sequence[str]) -> str:
     """Return the program's name, such as ``worker`` for ``python -u jobs/worker.py``."""
-    name, words = PurePath(command[0]).name, iter(command[1:])
+    name = PurePath(command[0]).name
+    words = iter(command[1:])
     for word in words:
         if not _RUNNER.fullmatch(name) or _INLINE_CODE.fullmatch(word):
             break

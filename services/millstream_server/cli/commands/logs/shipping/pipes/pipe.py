@@ -17,7 +17,7 @@ from millstream_server.runtime.text.quantities import counted
 _READ_BYTES = 1024 * 1024
 
 
-class Pipe:
+class PipeReader:
     """Passes entries to a sender. Its methods block while the sender has no space."""
 
     def __init__(
@@ -90,7 +90,8 @@ class Pipe:
         if not self._has_reported_times and (advice := time_advice(self.name, entries, now_ms())):
             self._has_reported_times = True
             self._sender.warn(advice)
-        if (splits := self._reader.splits) > 2 * self._reported_splits:
+        splits = self._reader.splits
+        if splits > 2 * self._reported_splits:
             self._reported_splits = splits
             self._sender.warn(
                 f"split entries of {self.name} that are too large for one record "

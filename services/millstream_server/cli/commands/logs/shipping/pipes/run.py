@@ -12,9 +12,9 @@ from time import monotonic
 
 from millstream_server.cli.commands.logs.shipping.advice import topic_advice
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
-from millstream_server.cli.commands.logs.shipping.pipes.child import Child
+from millstream_server.cli.commands.logs.shipping.pipes.child import ChildCommand
 from millstream_server.cli.commands.logs.shipping.pipes.command_name import service_of_command
-from millstream_server.cli.commands.logs.shipping.pipes.pipe import Pipe
+from millstream_server.cli.commands.logs.shipping.pipes.pipe import PipeReader
 from millstream_server.cli.commands.logs.shipping.pipes.spool_sender import SpoolSender
 from millstream_server.cli.commands.logs.shipping.pipes.stop_signals import (
     StopSignals,
@@ -38,7 +38,9 @@ def ship_stdin(invocation: Invocation, options: ShipOptions, spool_bytes: int) -
         invocation.output.note(advice)
     with signals, io.FileIO(sys.stdin.fileno(), closefd=False) as file:
         grace_s = 0 if file.isatty() or file.seekable() else _GRACE_S
-        _read([Pipe("stdin", file, EntryReader(options.zone), sender)], sender, signals, grace_s)
+        _read(
+            [PipeReader("stdin", file, EntryReader(options.zone), sender)], sender, signals, grace_s
+        )
         code = sender.finish(summarize=True)
     if signals.number:
         exit_by_signal(signals.number)
@@ -59,7 +61,7 @@ def ship_command(
         )
         return
     _occupy_standard_descriptors()
-    child = Child()
+    child = ChildCommand()
     signals = StopSignals(child)
     sender = SpoolSender(invocation, options, spool_bytes, signals)
     with signals, closing(child):
@@ -67,8 +69,8 @@ def ship_command(
         assert process.stdout is not None
         assert process.stderr is not None
         pipes = [
-            Pipe("stdout", process.stdout, EntryReader(options.zone), sender, copy_to=1),
-            Pipe("stderr", process.stderr, EntryReader(options.zone), sender, copy_to=2),
+            PipeReader("stdout", process.stdout, EntryReader(options.zone), sender, copy_to=1),
+            PipeReader("stderr", process.stderr, EntryReader(options.zone), sender, copy_to=2),
         ]
         _read(pipes, sender, signals, _GRACE_S)
         code = process.wait()
@@ -85,7 +87,9 @@ def _occupy_standard_descriptors() -> None:
     os.close(descriptor)
 
 
-def _read(pipes: list[Pipe], sender: SpoolSender, signals: StopSignals, grace_s: float) -> None:
+def _read(
+    pipes: list[PipeReader], sender: SpoolSender, signals: StopSignals, grace_s: float
+) -> None:
     sender.begin()
     deadline_s = float("inf")
     while pipes and not signals.is_forced and monotonic() < deadline_s:
@@ -100,7 +104,7 @@ def _read(pipes: list[Pipe], sender: SpoolSender, signals: StopSignals, grace_s:
         sender.warn(f"{pipe.name} is still open, but is not read any further")
 
 
-def _read_once(pipes: list[Pipe], timeout_s: float) -> list[Pipe]:
+def _read_once(pipes: list[PipeReader], timeout_s: float) -> list[PipeReader]:
     """Read the pipes that have input, and return those that remain open."""
     # Windows can only select sockets.
     ready = pipes if sys.platform == "win32" else select.select(pipes, [], [], timeout_s)[0]

@@ -38,9 +38,10 @@ class RunMarker:
         with suppress(OSError):
             for path in sorted(self._directory.iterdir()):
                 with suppress(OSError):
-                    if self._matches(path) and (
-                        folder := SpoolFolder.adopt(path, self._destination)
-                    ):
+                    if not self._matches(path):
+                        continue
+                    folder = SpoolFolder.adopt(path, self._destination)
+                    if folder:
                         if self._matches(path):  # Its process may have just removed it.
                             yield path.name.partition("-")[0]
                         folder.remove()

@@ -45,7 +45,8 @@ class SignalWitness:
 
     def has_received(self, number: int) -> bool:
         """Return True if the witness has just received a signal. Each signal counts once."""
-        requests, responses = self._process.stdin, self._process.stdout
+        requests = self._process.stdin
+        responses = self._process.stdout
         assert requests is not None
         assert responses is not None
         sleep(_SPREAD_S)

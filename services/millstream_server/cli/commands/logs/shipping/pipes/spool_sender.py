@@ -60,7 +60,10 @@ class SpoolSender:
         self._spool = self._shipper.spool
         self._marker = RunMarker(options.state_folder / "running", self._config.destination)
         self._pauses = ProblemReporter(self.warn)
-        self._count = self._lost = self._spool_gaps = self._settled = 0
+        self._count = 0
+        self._lost = 0
+        self._spool_gaps = 0
+        self._settled = 0
         self._has_gaps = False
         self._progress_at_s = monotonic()
         if not invocation.dry_run and self._shipper.finds_abandoned_lines():
@@ -123,7 +126,8 @@ class SpoolSender:
 
     def finish(self, *, summarize: bool) -> int:
         """Wait for the cluster, and leave the rest in the spool. Returns an exit code."""
-        shipper, topic = self._shipper, self._config.destination.topic
+        shipper = self._shipper
+        topic = self._config.destination.topic
         if self._invocation.dry_run:
             self._note(f"would send {counted(self._count, 'record')} to {topic}")
             return EXIT_FAILED if self._has_gaps else EXIT_OK
@@ -153,13 +157,15 @@ class SpoolSender:
         return self._shipper.has_undelivered_lines or self._spool.has_abandoned_lines
 
     def _wait_for_delivery(self) -> None:
-        shipper, signals = self._shipper, self._signals
+        shipper = self._shipper
+        signals = self._signals
         self._progress_at_s = monotonic()
         while not signals.is_forced:
             is_safe = shipper.flush(_FLUSH_S)
             if is_safe and (signals.number or not self._has_backlog):
                 return
-            stalled_s, error = self._stalled_s(), shipper.error
+            stalled_s = self._stalled_s()
+            error = shipper.error
             is_stopped = signals.number and error and stalled_s >= _STOP_S
             if shipper.in_memory and not signals.number:
                 self._wait_for_space()
@@ -168,7 +174,8 @@ class SpoolSender:
 
     def _wait_for_space(self) -> bool:
         """Pause briefly. Returns False if the command must stop instead."""
-        stalled_s, signals = self._stalled_s(), self._signals
+        stalled_s = self._stalled_s()
+        signals = self._signals
         is_late = signals.number and signals.is_ending and stalled_s >= self._invocation.timeout_s
         if signals.is_forced or is_late:
             return False
@@ -184,7 +191,8 @@ class SpoolSender:
 
     def _stalled_s(self) -> float:
         if self._settled != self._shipper.settled:
-            self._settled, self._progress_at_s = self._shipper.settled, monotonic()
+            self._settled = self._shipper.settled
+            self._progress_at_s = monotonic()
         return monotonic() - self._progress_at_s
 
     def _use_reserve_if_stopping(self) -> None:

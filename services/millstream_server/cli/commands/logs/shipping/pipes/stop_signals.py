@@ -8,7 +8,7 @@ from time import monotonic
 from types import FrameType
 from typing import Any, NoReturn, Self
 
-from millstream_server.cli.commands.logs.shipping.pipes.child import Child
+from millstream_server.cli.commands.logs.shipping.pipes.child import ChildCommand
 from millstream_server.cli.commands.records.graceful_stop import DUPLICATE_S
 from millstream_server.cli.invocation.failures import Finished
 
@@ -18,7 +18,7 @@ _STOPPING = [number for number in signal.Signals if number.name in ("SIGINT", "S
 class StopSignals:
     """A context that records requests to stop. While a command runs, the command decides."""
 
-    def __init__(self, child: Child | None = None) -> None:
+    def __init__(self, child: ChildCommand | None = None) -> None:
         #: The first signal that asked to stop, or 0.
         self.number = 0
         #: True after a second signal.
@@ -51,7 +51,8 @@ class StopSignals:
         if number not in _STOPPING:
             return
         if not self.number:
-            self.number, self._first_at_s = number, monotonic()
+            self.number = number
+            self._first_at_s = monotonic()
         elif self.is_ending and monotonic() - self._first_at_s >= DUPLICATE_S:
             self.is_forced = True
 

@@ -18,7 +18,7 @@ _POOL_SIZE = 20
 _GOOD_VERSION, _FAULTY_VERSION = "2.7.3", "2.8.0"
 
 
-class Event(NamedTuple):
+class SampleEvent(NamedTuple):
     """A log line without its ``time`` field."""
 
     timestamp_ms: int
@@ -26,14 +26,14 @@ class Event(NamedTuple):
     fields: dict[str, Any]
 
 
-class Request:
+class SampleRequest:
     """Collects the events of one request, as it passes through the services."""
 
     def __init__(
         self, chance: Random, start_ms: int, request_id: str = "", *, is_unlucky: bool = False
     ) -> None:
         """An unlucky request meets every error that can happen to it."""
-        self.events: list[Event] = []
+        self.events: list[SampleEvent] = []
         self._chance = chance
         self._is_unlucky = is_unlucky
         self._payments_version = _GOOD_VERSION
@@ -159,7 +159,7 @@ class Request:
         return f"203.0.113.{self._chance.randint(1, 254)}"  # reserved for examples by RFC 5737
 
 
-def deployment(at_ms: int, *, faulty: bool) -> Iterable[Event]:
+def deployment(at_ms: int, *, faulty: bool) -> Iterable[SampleEvent]:
     """Return the events of the release of payments that causes the incident, or of its rollback."""
     if faulty:
         message = f"Deployed version {_FAULTY_VERSION}, with a pool of 2 instead of {_POOL_SIZE}"
@@ -172,8 +172,8 @@ def deployment(at_ms: int, *, faulty: bool) -> Iterable[Event]:
 
 def _event(
     at_ms: int, logger: str, host: int, level: str, message: str, fields: dict[str, Any]
-) -> Event:
+) -> SampleEvent:
     service = logger.partition(".")[0]
     origin = {"service": service, "host": f"{service}-{host + 1}", "pid": _PIDS[service][host]}
     line = {"level": level, "logger": logger, "message": message, **origin, **fields}
-    return Event(at_ms, service, line)
+    return SampleEvent(at_ms, service, line)

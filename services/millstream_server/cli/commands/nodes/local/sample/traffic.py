@@ -8,7 +8,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from millstream_server.cli.commands.nodes.local.sample.requests import Event, Request, deployment
+from millstream_server.cli.commands.nodes.local.sample.requests import (
+    SampleEvent,
+    SampleRequest,
+    deployment,
+)
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 # The manual searches for this request, which fails during the incident.
@@ -29,7 +33,7 @@ _HISTORY_GAP_MS = 8000
 _LIVE_GAP_MS = 3500
 
 
-class Line(NamedTuple):
+class SampleLine(NamedTuple):
     """A log line in JSON, with the time of its event."""
 
     timestamp_ms: int
@@ -37,29 +41,31 @@ class Line(NamedTuple):
     value: bytes
 
 
-def sample_lines(now_ms: int, chance: Random) -> Iterator[Line]:
+def sample_lines(now_ms: int, chance: Random) -> Iterator[SampleLine]:
     """Yield lines without end, sorted by time and beginning a day before ``now_ms``."""
     events = heapq.merge(_incident(now_ms, chance), _usual(now_ms, chance), key=_timestamp_ms)
     for timestamp_ms, service, fields in events:
         value = msgspec.json.encode({"time": format_timestamp(timestamp_ms), **fields})
-        yield Line(timestamp_ms, service, value)
+        yield SampleLine(timestamp_ms, service, value)
 
 
-def _incident(now_ms: int, chance: Random) -> list[Event]:
+def _incident(now_ms: int, chance: Random) -> list[SampleEvent]:
     """Return the events of a faulty release, during which checkouts fail."""
     begin_ms, end_ms = (now_ms - age_ms for age_ms in _INCIDENT_AGES_MS)
     events = [*deployment(begin_ms, faulty=True), *deployment(end_ms, faulty=False)]
     for number in range(_FAILED_CHECKOUTS):
         start_ms = chance.randrange(begin_ms + 5000, end_ms - _CHECKOUT_MS_MAX)
-        request = Request(chance, start_ms, "" if number else EXAMPLE_REQUEST_ID, is_unlucky=True)
+        request = SampleRequest(
+            chance, start_ms, "" if number else EXAMPLE_REQUEST_ID, is_unlucky=True
+        )
         request.check_out(in_incident=True)
         events += request.events
     return sorted(events, key=_timestamp_ms)
 
 
-def _usual(now_ms: int, chance: Random) -> Iterator[Event]:
+def _usual(now_ms: int, chance: Random) -> Iterator[SampleEvent]:
     """Yield the events of ordinary requests, which may overlap in time."""
-    pending: list[Event] = []
+    pending: list[SampleEvent] = []
     start_ms = now_ms - HISTORY_MS
     incident_ms = range(*(now_ms - age_ms for age_ms in _INCIDENT_AGES_MS))
     next_errors_ms = dict.fromkeys(_KINDS, start_ms)
@@ -67,7 +73,7 @@ def _usual(now_ms: int, chance: Random) -> Iterator[Event]:
         kind = chance.choice(_KINDS)
         if is_unlucky := start_ms >= next_errors_ms[kind]:
             next_errors_ms[kind] = start_ms + _ERROR_GAP_MS
-        request = Request(chance, start_ms, is_unlucky=is_unlucky)
+        request = SampleRequest(chance, start_ms, is_unlucky=is_unlucky)
         if kind == "browse":
             request.browse()
         elif kind == "cart":
@@ -88,5 +94,5 @@ def _next_start_ms(start_ms: int, now_ms: int, chance: Random) -> int:
     return min(now_ms, start_ms + round(chance.expovariate(load / _HISTORY_GAP_MS)))
 
 
-def _timestamp_ms(event: Event) -> int:
+def _timestamp_ms(event: SampleEvent) -> int:
     return event.timestamp_ms

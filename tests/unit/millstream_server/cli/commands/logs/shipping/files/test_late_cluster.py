@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream_server.cli.commands.logs.shipping.files.run import _Loop
+from millstream_server.cli.commands.logs.shipping.files.run import _ShipLoop
 from tests.fakes.shipping_machine import TIMED, Machine
 
 REAL = "logs/01"
@@ -82,5 +82,5 @@ def test_a_lock_is_reported_only_if_it_is_for_the_same_cluster(machine, monkeypa
     )
     invocation = SimpleNamespace(timeout_s=1, output=None)
     connection = SimpleNamespace(wait=lambda timeout_s: True)
-    _Loop(invocation, machine.context, machine.tracker, sender).run(connection, signals)
+    _ShipLoop(invocation, machine.context, machine.tracker, sender).run(connection, signals)
     assert ("another `millstream ship`" in machine.messages) == (holder == REAL)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from millstream_server.cli.commands.logs.shipping.files.names import live_name, service_of_path
+from millstream_server.cli.commands.logs.shipping.files.names import live_name
+from millstream_server.cli.commands.logs.shipping.files.services import service_of_path
 
 
 @pytest.mark.parametrize(
