@@ -112,10 +112,9 @@ async def verdict_on_first_erasure(store, erasure_id):
     )
     broker = SimpleNamespace(
         cluster=SimpleNamespace(image=image),
-        archive=SimpleNamespace(store=store),
         clock=SimpleNamespace(monotonic_ms=lambda: 0),
     )
-    checks = VersionChecks(broker)
+    checks = VersionChecks(broker, SimpleNamespace(store=store))
     await checks.refresh(wait_s=60)
     return checks.verdicts[1]
 
