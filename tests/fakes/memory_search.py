@@ -47,7 +47,7 @@ class MemoryCluster:
             for place, records in self._records.items()
         }
 
-    async def search(self, query="", aggregation=None, **fields):
+    async def search(self, query="", aggregation=None, logql=None, **fields):
         """Return one response with all hits and counts, and with the last progress and cursor."""
         request = search_pb.SearchRequest(query=query, **fields)
         position = starting_position(request, NOW_MS)
@@ -61,8 +61,9 @@ class MemoryCluster:
             memory_bytes=self.memory_bytes,
             routing=SimpleNamespace(image=image),
         )
+        memory = MergeMemory(self.memory_bytes)
         search = Search(
-            context, self, MergeMemory(self.memory_bytes), request, None, position, [], aggregation
+            context, self, memory, request, None, position, [], aggregation, logql=logql
         )
         result = search_pb.SearchResponse()
         async for response in search.responses():

@@ -19,7 +19,6 @@ from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.context import SearchContext
 from millstream_server.search.scan.batch_source import BatchSource
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.scan.shared.shared_scan import shared_scan
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -78,7 +77,7 @@ class Log:
             and header.base_offset < request.end_offset
         ]
         source = BatchSource(framed(*covering), aborted=self.aborted)
-        return (shared_scan if request.standing else scan)(source, request, is_late)
+        return scan(source, request, is_late)
 
 
 class _Image:

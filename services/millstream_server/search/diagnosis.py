@@ -1,9 +1,9 @@
 """Explains why a query cannot work on the searched lines. No I/O.
 
 Each field in a query or a count has *needs*: some line must have the field, and perhaps a number or
-a level in it. Scans receive a probe for each need until a line meets it. A level is needed in every
-topic, because a topic without levels hides all of its errors. Other fields are often specific to
-one topic.
+a level in it. Scans receive a probe (see ``scan.probes``) for each need until a line meets it. A
+level is needed in every topic, because a topic without levels hides all of its errors. Other fields
+are often specific to one topic.
 """
 
 from collections import defaultdict
@@ -17,6 +17,7 @@ from millstream_server.logs.line.levels import LEVEL
 from millstream_server.search.language.needs import Need, needs_of
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import quoted_name
+from millstream_server.search.older_versions.leaders_0_3 import is_old_scan, old_scan_warning
 from millstream_server.search.statistics.partial import plan_for
 
 _NEEDS_MAX = 16
@@ -62,32 +63,34 @@ class Diagnosis:
         # Each warning keeps its text while it concerns the same topics, so clients show it once.
         self._unmet: dict[tuple[Need, tuple[str, ...]], str] = {}
 
-    def ask(self, request: pb.SearchSpanRequest) -> None:
+    def ask(self, topic_name: str, probes: pb.ProbeRequest) -> None:
         """Add the probes that no line has matched yet to the request for a scan."""
-        topic = self._topics[request.topic]
-        request.probe_hits_only = topic.samples >= _SAMPLES_MAX
-        request.probe_without_sample = topic.sampled_lines >= _SAMPLED_LINES_MAX
-        request.probes.extend(
+        topic = self._topics[topic_name]
+        probes.hits_only = topic.samples >= _SAMPLES_MAX
+        probes.without_sample = topic.sampled_lines >= _SAMPLED_LINES_MAX
+        probes.queries.extend(
             probe
             for need, probe in self._probes.items()
             if probe not in (topic.matched if need.kind == "level" else self._matched)
         )
 
-    def take(self, request: pb.SearchSpanRequest, response: pb.SearchSpanResponse) -> None:
+    def take(
+        self, topic_name: str, probes: pb.ProbeRequest, response: pb.SearchSpanResponse
+    ) -> None:
         """Take the result of a scan."""
         if not response.scan_version:
-            # Without a worker, the leader has only divided the chunk.
-            if response.worker_us and self._interprets_lines:
-                self._topics_of_old_leaders.add(request.topic)
+            if is_old_scan(response) and self._interprets_lines:
+                self._topics_of_old_leaders.add(topic_name)
             return
-        topic, results = self._topics[request.topic], response.probes
+        topic = self._topics[topic_name]
+        results = response.probes
         topic.sampled_lines += results.sampled_lines
         topic.matched.update(results.matched)
         self._matched.update(results.matched)
-        asked = set(request.probes).intersection(self._probes.values())
+        asked = set(probes.queries).intersection(self._probes.values())
         if undecided := asked.difference(results.matched, results.excluded):
             topic.open |= undecided
-            topic.samples += bool(results.sampled_lines) or request.probe_without_sample
+            topic.samples += bool(results.sampled_lines) or probes.without_sample
         if len(self._names) < _NAMES_MAX:
             self._names.update(results.fields)
             self._numeric_names.update(results.numeric_fields)
@@ -125,11 +128,7 @@ class Diagnosis:
         """The sentences for ``SearchProgress.warnings``."""
         if not self._topics_of_old_leaders:
             return list(self._unmet.values())
-        return [
-            f"Results from {_listed(sorted(self._topics_of_old_leaders))} may be incomplete, "
-            "because a broker of version 0.3.0 searched them, which knows fewer log formats and "
-            "query forms. Upgrade all brokers."
-        ]
+        return [old_scan_warning(_listed(sorted(self._topics_of_old_leaders)))]
 
     def _predicate(self, need: Need) -> str:
         name = quoted_name(need.name)

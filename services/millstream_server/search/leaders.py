@@ -1,6 +1,7 @@
 """Calls the leader of a partition for a search, on this broker or on another."""
 
 import asyncio
+import functools
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
@@ -12,6 +13,7 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.context import SearchContext
+from millstream_server.search.older_versions.messages_0_4 import ask_leader
 from millstream_server.search.position import PartitionRange
 
 _Response = TypeVar("_Response")
@@ -101,16 +103,19 @@ class Leaders:
             if now_ms() < until_ms:
                 return pb.SearchSpanResponse(archive_failure=failure)
         response = await self._search_at(leader, request)
-        if response.archive_failure and not (request.standing or request.is_urgent):
+        if response.archive_failure and not (request.HasField("standing") or request.is_urgent):
             self._outages[leader] = now_ms() + _OUTAGE_MS, response.archive_failure
         return response
 
     async def _search_at(self, leader: int, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
         if leader == self._routing.node_id:
             return await self._context.local.search_span(request, self._caller)
-        method = self._context.stub(self._routing.image, leader).SearchSpan
-        timeout_s = self._context.forward_timeout_ms / 1000
-        call = self._forward(leader, method, request, timeout_s)
+        image = self._routing.image
+        method = self._context.stub(image, leader).SearchSpan
+        send = functools.partial(
+            self._forward, leader, method, timeout_s=self._context.forward_timeout_ms / 1000
+        )
+        call = ask_leader(send, request, image.metadata_version)
         return await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _ranges_at(

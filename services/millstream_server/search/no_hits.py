@@ -44,15 +44,15 @@ class NoHits:
         #: The sentences for ``SearchProgress.hints``.
         self.hints: list[str] = []
 
-    def ask(self, request: pb.SearchSpanRequest) -> None:
+    def ask(self, asked: pb.ProbeRequest) -> None:
         """Add the probes that no line has matched yet to the request for a scan."""
         if self._scans < _PROBED_SCANS_MAX and self._bytes < _PROBED_BYTES_MAX:
             probes = {probe for cause in self._causes for probe in (*cause.present, cause.absent)}
-            request.probes.extend(sorted(probes.difference(self._matched, request.probes)))
+            asked.queries.extend(sorted(probes.difference(self._matched, asked.queries)))
 
     def take(self, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
-        if response.hits or response.counts or response.has_matches:
+        if response.hits or response.counts.groups or response.has_matches:
             self._causes, self.hints = [], []
         elif response.scan_version or response.worker_us:  # Otherwise, the chunk was only divided.
             self._scans += 1

@@ -15,20 +15,20 @@ from millstream_metadata.metadata_version import FINE_ORDER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.transport.client_tasks import start_subtask
-from millstream_server.search.aggregation import Aggregation
 from millstream_server.search.context import SearchContext
 from millstream_server.search.diagnosis import Diagnosis
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import has_exact_terms, parse_query
-from millstream_server.search.language.plans import PLAN_PREFIX
 from millstream_server.search.leaders import Leaders
 from millstream_server.search.memory import MergeMemory, size_factor
 from millstream_server.search.merge import Chunk, Merge, Page
 from millstream_server.search.no_hits import NoHits
-from millstream_server.search.old_leaders import interpret_hits, reject_old_scan
+from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
 from millstream_server.search.position import PartitionRange, Position
+from millstream_server.search.results.aggregation import Aggregation
+from millstream_server.search.results.hits import HitSelection
 from millstream_server.search.scope import Scope
-from millstream_server.search.totals import Totals
+from millstream_server.search.totals import CountTotals
 
 _Responses = AsyncGenerator[search_pb.SearchResponse, None]
 
@@ -66,8 +66,10 @@ class Search:
         hints: Sequence[Hint],
         aggregation: Aggregation | None = None,
         check_permissions: Callable[[Image], list[str]] = lambda image: [],
+        logql: str | None = None,
     ) -> None:
-        """``check_permissions`` returns the warnings about the topics that ACLs hide."""
+        """``check_permissions`` returns the warnings about the topics that ACLs hide. ``logql`` is
+        the filter of a request without a query."""
         self._context = context
         self._now_ms = context.clock.monotonic_ms
         self._leaders = leaders
@@ -75,22 +77,24 @@ class Search:
         self._request = request
         self._scope = scope
         self._position = position
-        is_logql = request.query.startswith(PLAN_PREFIX)
-        own_query = "" if is_logql else request.query
+        self._logql = logql
         if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
             position.sort_by_nanos = (
-                is_logql or context.routing.image.metadata_version >= FINE_ORDER_VERSION
+                logql is not None or context.routing.image.metadata_version >= FINE_ORDER_VERSION
             )
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
-        self._totals = Totals(request.count, context.memory_bytes)
+        self._totals = CountTotals(request.count, context.memory_bytes)
         self._result_warnings: list[str] = []
-        self._aggregation = aggregation or self._totals
+        own_kind = self._totals if request.HasField("count") else HitSelection(request)
+        self._aggregation: Aggregation = aggregation or own_kind
         self._needs_new_leaders = (
-            aggregation is not None or bool(request.count.statistics) or has_exact_terms(own_query)
+            aggregation is not None
+            or bool(request.count.statistics)
+            or has_exact_terms(request.query)
         )
-        self._diagnosis = Diagnosis(parse_query(own_query), request.count)
+        self._diagnosis = Diagnosis(parse_query(request.query), request.count)
         # The part of a search before its cursor may have had hits.
-        self._no_hits = NoHits("" if request.cursor else own_query)
+        self._no_hits = NoHits("" if request.cursor else request.query)
         self._hints = hints
         self._check_permissions = check_permissions
         self._permission_warnings = check_permissions(context.routing.image)
@@ -267,7 +271,8 @@ class Search:
         return self._request.newest_first and self._in_stored
 
     async def _scan(self, chunk: Chunk) -> pb.SearchSpanResponse:
-        asked, position, partition = self._request, self._position, self._merge.range_of(chunk)
+        position = self._position
+        partition = self._merge.range_of(chunk)
         request = pb.SearchSpanRequest(
             topic_id=partition.topic_id,
             topic=partition.topic,
@@ -275,31 +280,31 @@ class Search:
             start_offset=chunk.start_offset,
             end_offset=chunk.end_offset,
             is_archived=chunk.is_archived,
-            query=asked.query,
             since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
             hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
             needs_few_hits=self._hits_left <= _HITS_MAX,
             bytes_max=self._merge.share_bytes(chunk),
-            text=asked.text,
-            highlight=asked.highlight,
-            interpret=asked.interpret,
             sort_by_nanos=position.sort_by_nanos,
-            count=asked.count if asked.HasField("count") else None,
         )
+        if self._logql is None:
+            request.query = self._request.query
+        else:
+            request.logql = self._logql
         if partition.after is not None:
             request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
         self._aggregation.ask(request)
-        self._diagnosis.ask(request)
-        self._no_hits.ask(request)
+        self._diagnosis.ask(partition.topic, request.probes)
+        self._no_hits.ask(request.probes)
         response = await self._leaders.search_chunk(partition, request)
         if self._needs_new_leaders:
             reject_old_scan(response)
-        self._diagnosis.take(request, response)
+        self._diagnosis.take(partition.topic, request.probes, response)
         self._no_hits.take(response)
-        if asked.interpret:
-            await interpret_hits(response.hits)
+        if request.hits.interpret:
+            for _ in interpret_hits(response.hits):
+                await asyncio.sleep(0)
         return response
 
     async def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:

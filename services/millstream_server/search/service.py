@@ -11,12 +11,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
-from millstream_server.search.aggregation import Aggregation
 from millstream_server.search.context import SearchContext
 from millstream_server.search.leaders import Leaders
 from millstream_server.search.memory import MergeMemory
 from millstream_server.search.position import Position
 from millstream_server.search.request import check_query, starting_position
+from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.scope import Scope
 from millstream_server.search.search import Search
 
@@ -122,22 +122,26 @@ class Searches:
             async for response in responses:
                 yield response
 
-    async def run_plan(
+    async def run_logql(
         self,
+        logql: str,
         request: pb.SearchRequest,
         caller: Caller,
         aggregation: Aggregation,
         times_ms: tuple[int, int | None],
         accepts_topic: Callable[[str], bool],
     ) -> AsyncGenerator[pb.SearchResponse, None]:
-        """Like ``run``, for the plan of a LogQL query. Its patterns need not match any topic."""
+        """Like ``run``, with a selector and a pipeline in place of the request's query. The
+        request's patterns need not match any topic."""
         context = self._context
         scope = Scope(request.topics, context.log_topics, caller.access, accepts_topic)
         position = Position(*times_ms, context.clock.wall_ms())
         await self._refresh()
         position.add(scope.topics(self._routing.image))
         leaders = Leaders(context, caller)
-        search = Search(context, leaders, self._memory, request, scope, position, (), aggregation)
+        search = Search(
+            context, leaders, self._memory, request, scope, position, (), aggregation, logql=logql
+        )
         async with contextlib.aclosing(search.responses()) as responses:
             async for response in responses:
                 yield response

@@ -17,12 +17,11 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
     ValueUsage,
 )
 from millstream_server.logs.line.fields import Field
-from millstream_server.search.grouping.cuts import cut_message
-from millstream_server.search.grouping.ranking import NO_SCORE, Ranking, Scoring
 from millstream_server.search.grouping.series import series_of
-from millstream_server.search.grouping.steps import Pace, Steps, sorted_in_steps
-from millstream_server.search.grouping.table import GroupTable
 from millstream_server.search.language.groups import condition_for
+from millstream_server.search.results.counts.ranking import NO_SCORE, Ranking, Scoring
+from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
+from millstream_server.search.results.counts.table import GroupTable
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 
@@ -30,6 +29,7 @@ _GROUPS_MAX = 50_000
 _GROUPS_PER_RESPONSE = 1000
 _RESPONSE_BYTES_MAX = 1 << 20
 _LABELS_PER_SCAN = 4000
+_BUCKETS_PER_SCAN = 1000
 _CACHED_VALUES = 256
 # A result that must be cut has this many series, unless the client asks for another number.
 _CUT_SERIES = 1000
@@ -38,7 +38,7 @@ _SPARE_CANDIDATES = 200
 _STATISTICS_MEMORY_FACTOR = 2
 
 
-class Totals:
+class CountTotals:
     """The ``Aggregation`` of a count."""
 
     def __init__(self, counting: pb.SearchCounting, memory_bytes: int) -> None:
@@ -62,24 +62,32 @@ class Totals:
         self.cut: pb.SearchCut | None = None
 
     def ask(self, request: SearchSpanRequest) -> None:
-        """Limit a scan to the groups and statistics that are still needed."""
-        request.series.extend(self._candidates)
-        if self._fields:
-            request.hits_max = _LABELS_PER_SCAN // len(self._fields)
+        """Ask a scan for the groups and statistics that are still needed."""
+        asked = request.counts
+        asked.counting.CopyFrom(self._counting)
+        asked.series.extend(self._candidates)
+        asked.groups_max = (
+            _LABELS_PER_SCAN // len(self._fields) if self._fields else _BUCKETS_PER_SCAN
+        )
         if self._ranking is not None:
-            request.count.interval_ms = 0
+            asked.counting.interval_ms = 0
             if self._scoring.is_count:
-                request.count.ClearField("statistics")
+                asked.counting.ClearField("statistics")
 
     def add(self, response: SearchSpanResponse) -> Steps[None]:
         """Add the groups of a chunk. Raises ServiceError if there are too many."""
-        ranking, candidates, pace = self._ranking, self._candidates, Pace()
+        result = response.counts
+        ranking = self._ranking
+        candidates = self._candidates
+        pace = Pace()
         # A ranking by a statistic has already seen the values of all series.
         if self._scoring.is_count or not candidates:
-            for index, usage in enumerate(response.usages):
+            for index, usage in enumerate(result.usages):
                 self._usages[index] = total_usage([self._usages[index], usage])
-        for group, partial in zip(response.counts, response.partials or repeat(b""), strict=False):
-            labels, count, merged_bytes = tuple(group.values[:]), group.count, 0
+        for group, partial in zip(result.groups, result.partials or repeat(b""), strict=False):
+            labels = tuple(group.values[:])
+            count = group.count
+            merged_bytes = 0
             series = self._series_of(labels)
             if ranking is not None:
                 merged_bytes = ranking.add(series, count, partial)
@@ -92,9 +100,9 @@ class Totals:
                 yield
         if ranking is not None:
             yield from ranking.shrink(_GROUPS_MAX, self._memory_bytes)
-        elif response.counts or response.excluded_counts:
-            self._bucket_totals.update(response.excluded_counts)
-            self._bucket_totals.subtract(response.overlaps)
+        elif result.groups or result.excluded:
+            self._bucket_totals.update(result.excluded)
+            self._bucket_totals.subtract(result.overlaps)
             yield from self._limit_memory()
 
     @property
@@ -199,8 +207,27 @@ class Totals:
             ranking_is_exact=not top or omitted_max <= -top[-1][0],
             omitted_max=None if omitted_max == NO_SCORE else omitted_max,
         )
-        cut.message = cut_message(cut, self._scoring.name, is_forced=len(top) != self._counting.top)
+        cut.message = _cut_message(
+            cut, self._scoring.name, is_forced=len(top) != self._counting.top
+        )
         yield from self._table.keep({series for _, _, series in top})
+
+
+def _cut_message(cut: pb.SearchCut, scored_by: str, *, is_forced: bool) -> str:
+    """Return ``SearchCut.message``. A forced cut has fewer series than the client asked for."""
+    total = f" of {cut.total_series:,}" if cut.HasField("total_series") else ""
+    top = f"the top {cut.returned_series:,}{total} by {scored_by}"
+    text = f"These are {top}."
+    if is_forced:
+        text = f"The result was cut to {top}, because all groups do not fit into memory."
+    if not cut.ranking_is_exact:
+        text += (
+            " There were too many groups to rank them exactly: an omitted group may reach "
+            f"{cut.omitted_max:,.15g}."
+        )
+    if is_forced or not cut.ranking_is_exact:
+        text += " This does not affect the figures shown. To avoid it, narrow the search."
+    return text
 
 
 def _too_many_groups() -> ServiceError:

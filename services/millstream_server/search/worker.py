@@ -7,10 +7,11 @@ from functools import cache
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.worker_process import serve
+from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.source import UnreadableError
-from millstream_server.search.scan.split_pieces import examine_split_lines
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
@@ -22,7 +23,8 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         return pb.ScanResult(findings=examine_split_lines(task))
     scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
     begin_s = time.process_time()
-    wall_s, cpu_s = time.monotonic() + _SCAN_S, begin_s + _SCAN_S
+    wall_s = time.monotonic() + _SCAN_S
+    cpu_s = begin_s + _SCAN_S
     try:
         # The wall clock is cheaper to read, and passes the limit first.
         result = scan_source(
@@ -37,16 +39,13 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 
 def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
     segment = task.segment
-    if not (data := segment.frames):
+    data = segment.frames
+    if not data:
         with open(segment.path, "rb") as file:
             file.seek(segment.position)
             data = file.read(segment.size_bytes)
-    aborted = () if task.request.for_erasure else segment.aborted
+    aborted = () if kind_of(task.request).is_for_erasure else segment.aborted
     source = BatchSource(data, log_append_time=segment.log_append_time, aborted=aborted)
-    if task.request.standing:  # A worker that only searches need not load numpy.
-        from millstream_server.search.scan.shared.shared_scan import shared_scan
-
-        return pb.ScanResult(response=shared_scan(source, task.request, is_late))
     return pb.ScanResult(response=scan(source, task.request, is_late))
 
 

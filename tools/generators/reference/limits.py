@@ -41,12 +41,12 @@ from millstream_server.search.fields.tallying import pruning
 from millstream_server.search.fields.totals import _LISTED_BYTES_MAX
 from millstream_server.search.language import parser
 from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX
-from millstream_server.search.logql.samples.totals import _POINTS_MAX
-from millstream_server.search.logql.streams.listing import ITEMS_MAX
 from millstream_server.search.logql.syntax.tokens import TOKENS_MAX
 from millstream_server.search.loki import parameters
 from millstream_server.search.patterns import listing
-from millstream_server.search.scan import hits
+from millstream_server.search.results import hits
+from millstream_server.search.results.samples.merge import _POINTS_MAX
+from millstream_server.search.results.streams.merge import ITEMS_MAX
 from millstream_server.security.authentication.jwt import verification
 from millstream_server.security.serving.changes import PASSWORD_BYTES_MAX
 from tools.generators.reference.markdown import NOTE, readable

@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
@@ -23,6 +24,38 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _StreamItem:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _StreamItemEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_StreamItem.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    STREAM_ITEM_UNSPECIFIED: _StreamItem.ValueType  # 0
+    """Invalid."""
+    STREAM_ITEM_LABEL_NAME: _StreamItem.ValueType  # 1
+    """The name of each label."""
+    STREAM_ITEM_LABEL_VALUE: _StreamItem.ValueType  # 2
+    """The value of one label."""
+    STREAM_ITEM_SERIES: _StreamItem.ValueType  # 3
+    """All labels, as a JSON object."""
+    STREAM_ITEM_HASH: _StreamItem.ValueType  # 4
+    """A hash of all labels, which suffices to count streams."""
+
+class StreamItem(_StreamItem, metaclass=_StreamItemEnumTypeWrapper):
+    """The items to which a scan reduces each stream."""
+
+STREAM_ITEM_UNSPECIFIED: StreamItem.ValueType  # 0
+"""Invalid."""
+STREAM_ITEM_LABEL_NAME: StreamItem.ValueType  # 1
+"""The name of each label."""
+STREAM_ITEM_LABEL_VALUE: StreamItem.ValueType  # 2
+"""The value of one label."""
+STREAM_ITEM_SERIES: StreamItem.ValueType  # 3
+"""All labels, as a JSON object."""
+STREAM_ITEM_HASH: StreamItem.ValueType  # 4
+"""A hash of all labels, which suffices to count streams."""
+Global___StreamItem: _TypeAlias = StreamItem  # noqa: Y015
 
 @_typing.final
 class GetLogRangesRequest(_message.Message):
@@ -217,34 +250,32 @@ class SearchSpanRequest(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
-    QUERY_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     UNTIL_MS_FIELD_NUMBER: _builtins.int
     NEWEST_FIRST_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     HITS_MAX_FIELD_NUMBER: _builtins.int
     BYTES_MAX_FIELD_NUMBER: _builtins.int
-    TEXT_FIELD_NUMBER: _builtins.int
-    HIGHLIGHT_FIELD_NUMBER: _builtins.int
-    COUNT_FIELD_NUMBER: _builtins.int
-    INTERPRET_FIELD_NUMBER: _builtins.int
     SORT_BY_NANOS_FIELD_NUMBER: _builtins.int
-    PROBES_FIELD_NUMBER: _builtins.int
-    PROBE_HITS_ONLY_FIELD_NUMBER: _builtins.int
-    PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
-    SERIES_FIELD_NUMBER: _builtins.int
     IS_ARCHIVED_FIELD_NUMBER: _builtins.int
-    SIGNATURES_FIELD_NUMBER: _builtins.int
-    LIST_FIELDS_FIELD_NUMBER: _builtins.int
-    LIST_PREFIXED_FIELDS_FIELD_NUMBER: _builtins.int
-    STANDING_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     FOR_ERASURE_FIELD_NUMBER: _builtins.int
     PIECES_FIELD_NUMBER: _builtins.int
-    ENTRIES_FIELD_NUMBER: _builtins.int
+    QUERY_FIELD_NUMBER: _builtins.int
+    LOGQL_FIELD_NUMBER: _builtins.int
+    ERASURE_FIELD_NUMBER: _builtins.int
+    PROBES_FIELD_NUMBER: _builtins.int
+    HITS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    SIGNATURES_FIELD_NUMBER: _builtins.int
+    STANDING_FIELD_NUMBER: _builtins.int
+    LOG_ENTRIES_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     STREAMS_FIELD_NUMBER: _builtins.int
+    ERASURE_MATCHES_FIELD_NUMBER: _builtins.int
+    SPLIT_PIECES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -255,8 +286,6 @@ class SearchSpanRequest(_message.Message):
     """The first offset."""
     end_offset: _builtins.int
     """The offset after the last one."""
-    query: _builtins.str
-    """As in `SearchRequest`, or the plan of a LogQL query, which older leaders reject as a syntax error."""
     since_ms: _builtins.int
     """The earliest timestamp (inclusive), milliseconds since 1970 UTC."""
     until_ms: _builtins.int
@@ -264,70 +293,82 @@ class SearchSpanRequest(_message.Message):
     newest_first: _builtins.bool
     """As in `SearchRequest`."""
     hits_max: _builtins.int
-    """Stop scanning after this many hits, or this many groups when counting."""
+    """Return at most this many hits."""
     bytes_max: _builtins.int
-    """Stop scanning when the hits have this size."""
-    text: _builtins.bool
-    """As in `SearchRequest`."""
-    highlight: _builtins.bool
-    """As in `SearchRequest`."""
-    interpret: _builtins.bool
-    """As in `SearchRequest`."""
+    """Return no further hit once the hits have this size."""
     sort_by_nanos: _builtins.bool
     """Set `SearchHit.nanos`, and sort by it."""
-    probe_hits_only: _builtins.bool
-    """Try the probes only on the hits."""
-    probe_without_sample: _builtins.bool
-    """Try the probes on the hits and on their own candidates, but take no sample."""
     needs_few_hits: _builtins.bool
     """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
     is_archived: _builtins.bool
     """The caller knows that the chunk is only in the archive. Otherwise, the leader returns such offsets as remaining, without waiting."""
-    list_prefixed_fields: _builtins.bool
-    """Also tally each member of `attributes`, `extra` and `message` under its prefixed name, as a duplicate."""
     is_urgent: _builtins.bool
     """Alerts wait for this scan, so it must not queue behind searches."""
     for_erasure: _builtins.bool
-    """Return the offsets of all matches, and only the first `hits_max` as hits. Aborted batches count, unless they are in an outline."""
-    samples: _builtins.bytes
-    """Aggregate the hits for a LogQL metric query, as this MessagePack describes."""
-    streams: _builtins.bytes
-    """List the streams of the hits, as this MessagePack describes."""
+    """Selects `erasure_matches`, with `query` in the form of `erasure_plan`."""
+    query: _builtins.str
+    """As in `SearchRequest`."""
+    logql: _builtins.str
+    """A stream selector and its pipeline in LogQL."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
 
     @_builtins.property
-    def count(self) -> _search_service_pb2.SearchCounting:
-        """As in `SearchRequest`. It is empty, but set, if another field selects a collector, so that older leaders return no hits."""
+    def pieces(self) -> Global___PieceListing:
+        """With `for_erasure`: selects `split_pieces`."""
 
     @_builtins.property
-    def probes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Queries such as `status=*`, for each of which the search wants to know whether any line in its time range matches."""
+    def erasure(self) -> Global___ErasureFilter:
+        """The query of an erasure, which finds text in more places than a search does."""
 
     @_builtins.property
-    def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Count only these series. Each is the digests of its values, joined with spaces. Empty: all series. Version 0.3.0 ignores it."""
+    def probes(self) -> Global___ProbeRequest:
+        """The questions from which the search derives its warnings."""
+
+    @_builtins.property
+    def hits(self) -> Global___HitOptions:
+        """Return the lines in `SearchSpanResponse.hits`."""
+
+    @_builtins.property
+    def counts(self) -> Global___CountOptions:
+        """Count the lines in groups."""
+
+    @_builtins.property
+    def fields(self) -> Global___FieldListOptions:
+        """List their fields."""
 
     @_builtins.property
     def signatures(self) -> Global___SignatureCounting:
-        """Count the hits by their signature."""
+        """Count them by their signature."""
 
     @_builtins.property
-    def list_fields(self) -> _search_fields_pb2.ListFieldsRequest:
-        """Return the fields of the hits. Only `top`, `fields` and `value_contains` apply."""
+    def standing(self) -> _standing_scan_pb2.StandingCounts:
+        """Count the chunk for many queries, from its end to its start. `filter` does not apply."""
 
     @_builtins.property
-    def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingCount]:
-        """Count the chunk for these queries instead of `query`, from its end to its start."""
+    def log_entries(self) -> Global___EntryTimes:
+        """Return the lines after the pipeline in `logql` as hits, sorted by their exact times. The value of each hit is a `LogEntry` in
+        MessagePack, because its three maps of labels take about seven times as long to encode and decode in Protobuf.
+        """
 
     @_builtins.property
-    def pieces(self) -> Global___PieceListing:
-        """With `for_erasure`: return the matches that are pieces of split lines, which are otherwise left out."""
+    def samples(self) -> Global___SampleOptions:
+        """Aggregate the lines for a metric query. It needs `logql`."""
 
     @_builtins.property
-    def entries(self) -> Global___EntryTimes:
-        """Return each hit of a LogQL query as an `Entry` in MessagePack, in place of its value, and sort by the entry's time."""
+    def streams(self) -> Global___StreamListing:
+        """List the streams of the lines. It needs `logql`."""
+
+    @_builtins.property
+    def erasure_matches(self) -> Global___ErasureMatchOptions:
+        """Return the offsets of all lines, and the first `hits_max` lines as hits. It needs `erasure`. Aborted batches count, unless they are
+        in an outline. Pieces of split lines are left out.
+        """
+
+    @_builtins.property
+    def split_pieces(self) -> Global___PieceListing:
+        """Return the lines that are pieces of split lines. Aborted batches count here too."""
 
     def __init__(
         self,
@@ -337,75 +378,299 @@ class SearchSpanRequest(_message.Message):
         partition: _builtins.int = ...,
         start_offset: _builtins.int = ...,
         end_offset: _builtins.int = ...,
-        query: _builtins.str = ...,
         since_ms: _builtins.int | None = ...,
         until_ms: _builtins.int | None = ...,
         newest_first: _builtins.bool = ...,
         after: Global___HitPosition | None = ...,
         hits_max: _builtins.int = ...,
         bytes_max: _builtins.int = ...,
-        text: _builtins.bool = ...,
-        highlight: _builtins.bool = ...,
-        count: _search_service_pb2.SearchCounting | None = ...,
-        interpret: _builtins.bool = ...,
         sort_by_nanos: _builtins.bool = ...,
-        probes: _abc.Iterable[_builtins.str] | None = ...,
-        probe_hits_only: _builtins.bool = ...,
-        probe_without_sample: _builtins.bool = ...,
         needs_few_hits: _builtins.bool = ...,
-        series: _abc.Iterable[_builtins.str] | None = ...,
         is_archived: _builtins.bool = ...,
-        signatures: Global___SignatureCounting | None = ...,
-        list_fields: _search_fields_pb2.ListFieldsRequest | None = ...,
-        list_prefixed_fields: _builtins.bool = ...,
-        standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
         is_urgent: _builtins.bool = ...,
         for_erasure: _builtins.bool = ...,
         pieces: Global___PieceListing | None = ...,
-        entries: Global___EntryTimes | None = ...,
-        samples: _builtins.bytes = ...,
-        streams: _builtins.bytes = ...,
+        query: _builtins.str = ...,
+        logql: _builtins.str = ...,
+        erasure: Global___ErasureFilter | None = ...,
+        probes: Global___ProbeRequest | None = ...,
+        hits: Global___HitOptions | None = ...,
+        counts: Global___CountOptions | None = ...,
+        fields: Global___FieldListOptions | None = ...,
+        signatures: Global___SignatureCounting | None = ...,
+        standing: _standing_scan_pb2.StandingCounts | None = ...,
+        log_entries: Global___EntryTimes | None = ...,
+        samples: Global___SampleOptions | None = ...,
+        streams: Global___StreamListing | None = ...,
+        erasure_matches: Global___ErasureMatchOptions | None = ...,
+        split_pieces: Global___PieceListing | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "entries", b"entries", "list_fields", b"list_fields", "pieces", b"pieces", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "pieces", b"pieces", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "entries", b"entries", "for_erasure", b"for_erasure", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "pieces", b"pieces", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "samples", b"samples", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "for_erasure", b"for_erasure", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "pieces", b"pieces", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
     _WhichOneofReturnType__until_ms: _TypeAlias = _typing.Literal["until_ms"]  # noqa: Y015
     _WhichOneofArgType__until_ms: _TypeAlias = _typing.Literal["_until_ms", b"_until_ms"]  # noqa: Y015
+    _WhichOneofReturnType_filter: _TypeAlias = _typing.Literal["query", "logql", "erasure"]  # noqa: Y015
+    _WhichOneofArgType_filter: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["hits", "counts", "fields", "signatures", "standing", "log_entries", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
+    _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__since_ms) -> _WhichOneofReturnType__since_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__until_ms) -> _WhichOneofReturnType__until_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_filter) -> _WhichOneofReturnType_filter | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___SearchSpanRequest: _TypeAlias = SearchSpanRequest  # noqa: Y015
 
 @_typing.final
-class EntryTimes(_message.Message):
-    """Narrows the time range of a search within its first and its last millisecond."""
+class SearchSpanResponse(_message.Message):
+    """The result for a chunk."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    START_NANOS_FIELD_NUMBER: _builtins.int
-    END_NANOS_FIELD_NUMBER: _builtins.int
-    start_nanos: _builtins.int
-    """The nanoseconds by which the range begins after `since_ms`."""
-    end_nanos: _builtins.int
-    """The nanoseconds by which the range ends before `until_ms`."""
+    HITS_FIELD_NUMBER: _builtins.int
+    HIT_TIMES_MS_FIELD_NUMBER: _builtins.int
+    REMAINING_FIELD_NUMBER: _builtins.int
+    SEARCHED_BYTES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    WORKER_US_FIELD_NUMBER: _builtins.int
+    SCAN_VERSION_FIELD_NUMBER: _builtins.int
+    PROBES_FIELD_NUMBER: _builtins.int
+    HAS_MATCHES_FIELD_NUMBER: _builtins.int
+    ARCHIVE_FAILURE_FIELD_NUMBER: _builtins.int
+    MATCHED_FIELD_NUMBER: _builtins.int
+    FURTHER_FIELD_NUMBER: _builtins.int
+    PIECES_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    SIGNATURES_FIELD_NUMBER: _builtins.int
+    STANDING_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    STREAMS_FIELD_NUMBER: _builtins.int
+    ERASURE_MATCHES_FIELD_NUMBER: _builtins.int
+    SPLIT_PIECES_FIELD_NUMBER: _builtins.int
+    searched_bytes: _builtins.int
+    """As `SearchProgress.bytes_searched`."""
+    error: _errors_pb2.ErrorReason.ValueType
+    """Set if some records can never be searched, because they were deleted or cannot be decoded."""
+    message: _builtins.str
+    """An explanation of the error."""
+    worker_us: _builtins.int
+    """The CPU time that the worker used, for the quota of the client."""
+    scan_version: _builtins.int
+    """How the leader has read the request: 0 in version 0.3.0, which ignores `sort_by_nanos` and probes, 1 in version 0.4.0, and 2 if
+    it knows `SearchSpanRequest.kind`. Set only if records were scanned.
+    """
+    has_matches: _builtins.bool
+    """The scan passed a record to its collector."""
+    archive_failure: _builtins.str
+    """Why the leader cannot read its archive at present. If set, nothing was scanned, and a later attempt may succeed."""
+    @_builtins.property
+    def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
+        """The hits in the scanned part, sorted. Only the kinds `hits`, `log_entries` and `erasure_matches` have hits."""
+
+    @_builtins.property
+    def hit_times_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The timestamp by which each hit is sorted. It is the record's timestamp, but never above the largest timestamp that the header
+        of its batch declares, because the time index is built from those headers.
+        """
+
+    @_builtins.property
+    def remaining(self) -> _containers.RepeatedCompositeFieldContainer[Global___RemainingSpan]:
+        """The parts that were not scanned and may have hits."""
+
+    @_builtins.property
+    def probes(self) -> Global___ProbeResults:
+        """The outcome of the probes."""
+
+    @_builtins.property
+    def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The result for `SearchSpanRequest.for_erasure`."""
+
+    @_builtins.property
+    def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The records that only an erasure with `anywhere` would match."""
+
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[Global___LinePiece]:
+        """The result for `SearchSpanRequest.pieces`."""
+
+    @_builtins.property
+    def counts(self) -> Global___ScannedCounts:
+        """The groups and their counts."""
+
+    @_builtins.property
+    def fields(self) -> Global___ScannedFields:
+        """The fields."""
+
+    @_builtins.property
+    def signatures(self) -> Global___ScannedSignatures:
+        """The signatures and their counts."""
+
+    @_builtins.property
+    def standing(self) -> _standing_scan_pb2.StandingResults:
+        """The counts of each standing query."""
+
+    @_builtins.property
+    def samples(self) -> Global___ScannedSamples:
+        """The series of a metric query."""
+
+    @_builtins.property
+    def streams(self) -> Global___ScannedStreams:
+        """The streams."""
+
+    @_builtins.property
+    def erasure_matches(self) -> Global___ErasureMatches:
+        """The offsets that an erasure removes."""
+
+    @_builtins.property
+    def split_pieces(self) -> Global___LinePieces:
+        """The pieces of split lines."""
+
     def __init__(
         self,
         *,
-        start_nanos: _builtins.int = ...,
-        end_nanos: _builtins.int = ...,
+        hits: _abc.Iterable[_search_service_pb2.SearchHit] | None = ...,
+        hit_times_ms: _abc.Iterable[_builtins.int] | None = ...,
+        remaining: _abc.Iterable[Global___RemainingSpan] | None = ...,
+        searched_bytes: _builtins.int = ...,
+        error: _errors_pb2.ErrorReason.ValueType = ...,
+        message: _builtins.str = ...,
+        worker_us: _builtins.int = ...,
+        scan_version: _builtins.int = ...,
+        probes: Global___ProbeResults | None = ...,
+        has_matches: _builtins.bool = ...,
+        archive_failure: _builtins.str = ...,
+        matched: _abc.Iterable[Global___MatchedRun] | None = ...,
+        further: _abc.Iterable[Global___MatchedRun] | None = ...,
+        pieces: _abc.Iterable[Global___LinePiece] | None = ...,
+        counts: Global___ScannedCounts | None = ...,
+        fields: Global___ScannedFields | None = ...,
+        signatures: Global___ScannedSignatures | None = ...,
+        standing: _standing_scan_pb2.StandingResults | None = ...,
+        samples: Global___ScannedSamples | None = ...,
+        streams: Global___ScannedStreams | None = ...,
+        erasure_matches: Global___ErasureMatches | None = ...,
+        split_pieces: Global___LinePieces | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "further", b"further", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "pieces", b"pieces", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "worker_us", b"worker_us"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["counts", "fields", "signatures", "standing", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
+    _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
+
+Global___SearchSpanResponse: _TypeAlias = SearchSpanResponse  # noqa: Y015
+
+@_typing.final
+class RemainingSpan(_message.Message):
+    """A range of offsets that has not been scanned."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    BOUND_MS_FIELD_NUMBER: _builtins.int
+    BOUND_HAS_NO_NANOS_FIELD_NUMBER: _builtins.int
+    IS_ARCHIVED_FIELD_NUMBER: _builtins.int
+    start_offset: _builtins.int
+    """The first offset."""
+    end_offset: _builtins.int
+    """The offset after the last one."""
+    size_bytes: _builtins.int
+    """An estimate of its stored size."""
+    bound_ms: _builtins.int
+    """No record of the chunk sorts before this timestamp, in the direction of the search. Unset: not known."""
+    bound_has_no_nanos: _builtins.bool
+    """`SearchHit.nanos` is zero for all remaining hits with the timestamp `bound_ms`. False: not known."""
+    is_archived: _builtins.bool
+    """The chunk is only in the archive, so its scan mostly waits for downloads."""
+    def __init__(
+        self,
+        *,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+        bound_ms: _builtins.int | None = ...,
+        bound_has_no_nanos: _builtins.bool = ...,
+        is_archived: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "is_archived", b"is_archived", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__bound_ms: _TypeAlias = _typing.Literal["bound_ms"]  # noqa: Y015
+    _WhichOneofArgType__bound_ms: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__bound_ms) -> _WhichOneofReturnType__bound_ms | None: ...
+
+Global___RemainingSpan: _TypeAlias = RemainingSpan  # noqa: Y015
+
+@_typing.final
+class ErasureFilter(_message.Message):
+    """The query of an erasure."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    QUERY_FIELD_NUMBER: _builtins.int
+    ANYWHERE_FIELD_NUMBER: _builtins.int
+    query: _builtins.str
+    """As in `SearchRequest`."""
+    anywhere: _builtins.bool
+    """Also find text in keys, and in the names of fields and headers."""
+    def __init__(
+        self,
+        *,
+        query: _builtins.str = ...,
+        anywhere: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_nanos", b"end_nanos", "start_nanos", b"start_nanos"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anywhere", b"anywhere", "query", b"query"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___EntryTimes: _TypeAlias = EntryTimes  # noqa: Y015
+Global___ErasureFilter: _TypeAlias = ErasureFilter  # noqa: Y015
+
+@_typing.final
+class ProbeRequest(_message.Message):
+    """A probe is a query such as `status=*`, of which a search only wants to know whether any line in its time range matches."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    QUERIES_FIELD_NUMBER: _builtins.int
+    HITS_ONLY_FIELD_NUMBER: _builtins.int
+    WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
+    hits_only: _builtins.bool
+    """Try the probes only on the lines that match the filter."""
+    without_sample: _builtins.bool
+    """Try the probes on those lines and on their own candidates, but take no sample."""
+    @_builtins.property
+    def queries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The probes."""
+
+    def __init__(
+        self,
+        *,
+        queries: _abc.Iterable[_builtins.str] | None = ...,
+        hits_only: _builtins.bool = ...,
+        without_sample: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hits_only", b"hits_only", "queries", b"queries", "without_sample", b"without_sample"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProbeRequest: _TypeAlias = ProbeRequest  # noqa: Y015
 
 @_typing.final
 class ProbeResults(_message.Message):
@@ -454,8 +719,72 @@ class ProbeResults(_message.Message):
 Global___ProbeResults: _TypeAlias = ProbeResults  # noqa: Y015
 
 @_typing.final
-class SearchSpanResponse(_message.Message):
-    """The result for a chunk."""
+class HitOptions(_message.Message):
+    """The content of each hit."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: _builtins.int
+    HIGHLIGHT_FIELD_NUMBER: _builtins.int
+    INTERPRET_FIELD_NUMBER: _builtins.int
+    text: _builtins.bool
+    """As in `SearchRequest`."""
+    highlight: _builtins.bool
+    """As in `SearchRequest`."""
+    interpret: _builtins.bool
+    """As in `SearchRequest`."""
+    def __init__(
+        self,
+        *,
+        text: _builtins.bool = ...,
+        highlight: _builtins.bool = ...,
+        interpret: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["highlight", b"highlight", "interpret", b"interpret", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HitOptions: _TypeAlias = HitOptions  # noqa: Y015
+
+@_typing.final
+class CountOptions(_message.Message):
+    """How to count lines in groups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNTING_FIELD_NUMBER: _builtins.int
+    GROUPS_MAX_FIELD_NUMBER: _builtins.int
+    SERIES_FIELD_NUMBER: _builtins.int
+    groups_max: _builtins.int
+    """Stop scanning at this many groups."""
+    @_builtins.property
+    def counting(self) -> _search_service_pb2.SearchCounting:
+        """The groups and their statistics."""
+
+    @_builtins.property
+    def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Count only these series. Each is the digests of its values, joined with spaces. Empty: all series. Version 0.3.0 ignores it."""
+
+    def __init__(
+        self,
+        *,
+        counting: _search_service_pb2.SearchCounting | None = ...,
+        groups_max: _builtins.int = ...,
+        series: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting", "groups_max", b"groups_max", "series", b"series"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountOptions: _TypeAlias = CountOptions  # noqa: Y015
+
+@_typing.final
+class ScannedCounts(_message.Message):
+    """The counts of one scan."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -480,7 +809,7 @@ class SearchSpanResponse(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
-    class ExcludedCountsEntry(_message.Message):
+    class ExcludedEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
         KEY_FIELD_NUMBER: _builtins.int
@@ -499,385 +828,107 @@ class SearchSpanResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-    HITS_FIELD_NUMBER: _builtins.int
-    HIT_TIMES_MS_FIELD_NUMBER: _builtins.int
-    COUNTS_FIELD_NUMBER: _builtins.int
-    REMAINING_FIELD_NUMBER: _builtins.int
-    SEARCHED_BYTES_FIELD_NUMBER: _builtins.int
-    ERROR_FIELD_NUMBER: _builtins.int
-    MESSAGE_FIELD_NUMBER: _builtins.int
-    WORKER_US_FIELD_NUMBER: _builtins.int
-    SCAN_VERSION_FIELD_NUMBER: _builtins.int
-    PROBES_FIELD_NUMBER: _builtins.int
-    OVERLAPS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
     PARTIALS_FIELD_NUMBER: _builtins.int
-    EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
-    HAS_MATCHES_FIELD_NUMBER: _builtins.int
     USAGES_FIELD_NUMBER: _builtins.int
-    ARCHIVE_FAILURE_FIELD_NUMBER: _builtins.int
-    SIGNATURES_FIELD_NUMBER: _builtins.int
-    FIELDS_FIELD_NUMBER: _builtins.int
-    STANDING_FIELD_NUMBER: _builtins.int
-    MATCHED_FIELD_NUMBER: _builtins.int
-    FURTHER_FIELD_NUMBER: _builtins.int
-    PIECES_FIELD_NUMBER: _builtins.int
-    SAMPLES_FIELD_NUMBER: _builtins.int
-    STREAMS_FIELD_NUMBER: _builtins.int
-    searched_bytes: _builtins.int
-    """As `SearchProgress.bytes_searched`."""
-    error: _errors_pb2.ErrorReason.ValueType
-    """Set if some records can never be searched, because they were deleted or cannot be decoded."""
-    message: _builtins.str
-    """An explanation of the error."""
-    worker_us: _builtins.int
-    """The CPU time that the worker used, for the quota of the client."""
-    scan_version: _builtins.int
-    """How the leader interprets lines and queries. Version 0.3.0 leaves it zero, and ignores `sort_by_nanos` and `probes`. Set only if
-    records were scanned.
-    """
-    has_matches: _builtins.bool
-    """The scan passed a record to its collector."""
-    archive_failure: _builtins.str
-    """Why the leader cannot read its archive at present. If set, nothing was scanned, and a later attempt may succeed."""
-    samples: _builtins.bytes
-    """The result for `SearchSpanRequest.samples`, in MessagePack."""
-    streams: _builtins.bytes
-    """The result for `SearchSpanRequest.streams`, in MessagePack."""
+    OVERLAPS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
-        """The hits in the scanned part, sorted."""
-
-    @_builtins.property
-    def hit_times_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The timestamp by which each hit is sorted. It is the record's timestamp, but never above the largest timestamp that the header
-        of its batch declares, because the time index is built from those headers.
-        """
-
-    @_builtins.property
-    def counts(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchCount]:
-        """The counts for the scanned part."""
-
-    @_builtins.property
-    def remaining(self) -> _containers.RepeatedCompositeFieldContainer[Global___RemainingSpan]:
-        """The parts that were not scanned and may have hits."""
-
-    @_builtins.property
-    def probes(self) -> Global___ProbeResults:
-        """The outcome of the probes."""
-
-    @_builtins.property
-    def overlaps(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
-        """By how much the sum of `counts` exceeds the number of hits, for the start of each time bucket, or for zero without buckets."""
+    def groups(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchCount]:
+        """The groups."""
 
     @_builtins.property
     def partials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """The encoded partial statistics for each of `counts`. Empty without `SearchCounting.statistics`."""
-
-    @_builtins.property
-    def excluded_counts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
-        """The sum of the counts that `SearchSpanRequest.series` excluded, with the same keys as `overlaps`, which includes these counts."""
+        """The partial statistics for each group. Empty without `SearchCounting.statistics`. They stay encoded, because the broker also
+        keeps them in this form, which takes a tenth of the memory.
+        """
 
     @_builtins.property
     def usages(self) -> _containers.RepeatedCompositeFieldContainer[Global___ValueUsage]:
         """The totals of `partials`, for each of their inputs."""
 
     @_builtins.property
-    def signatures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SignatureCount]:
-        """The result for `SearchSpanRequest.signatures`."""
+    def overlaps(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """By how much the sum of the counts exceeds the number of lines, for the start of each time bucket, or for zero without buckets."""
 
     @_builtins.property
-    def fields(self) -> Global___ScannedFields:
-        """The result for `SearchSpanRequest.list_fields`."""
-
-    @_builtins.property
-    def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingResult]:
-        """A result for each of `SearchSpanRequest.standing`. Empty if no record was scanned."""
-
-    @_builtins.property
-    def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
-        """The result for `SearchSpanRequest.for_erasure`."""
-
-    @_builtins.property
-    def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
-        """The records that only an erasure with `anywhere` would match."""
-
-    @_builtins.property
-    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[Global___LinePiece]:
-        """The result for `SearchSpanRequest.pieces`."""
+    def excluded(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The sum of the counts that `CountOptions.series` excluded, with the same keys as `overlaps`, which includes these counts."""
 
     def __init__(
         self,
         *,
-        hits: _abc.Iterable[_search_service_pb2.SearchHit] | None = ...,
-        hit_times_ms: _abc.Iterable[_builtins.int] | None = ...,
-        counts: _abc.Iterable[_search_service_pb2.SearchCount] | None = ...,
-        remaining: _abc.Iterable[Global___RemainingSpan] | None = ...,
-        searched_bytes: _builtins.int = ...,
-        error: _errors_pb2.ErrorReason.ValueType = ...,
-        message: _builtins.str = ...,
-        worker_us: _builtins.int = ...,
-        scan_version: _builtins.int = ...,
-        probes: Global___ProbeResults | None = ...,
-        overlaps: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        groups: _abc.Iterable[_search_service_pb2.SearchCount] | None = ...,
         partials: _abc.Iterable[_builtins.bytes] | None = ...,
-        excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
-        has_matches: _builtins.bool = ...,
         usages: _abc.Iterable[Global___ValueUsage] | None = ...,
-        archive_failure: _builtins.str = ...,
-        signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
-        fields: Global___ScannedFields | None = ...,
-        standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
-        matched: _abc.Iterable[Global___MatchedRun] | None = ...,
-        further: _abc.Iterable[Global___MatchedRun] | None = ...,
-        pieces: _abc.Iterable[Global___LinePiece] | None = ...,
-        samples: _builtins.bytes = ...,
-        streams: _builtins.bytes = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "further", b"further", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "pieces", b"pieces", "probes", b"probes", "remaining", b"remaining", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "streams", b"streams", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SearchSpanResponse: _TypeAlias = SearchSpanResponse  # noqa: Y015
-
-@_typing.final
-class PieceListing(_message.Message):
-    """How to list the pieces of split lines."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    WITH_CONTENT_FIELD_NUMBER: _builtins.int
-    with_content: _builtins.bool
-    """Also return their keys, values and headers."""
-    def __init__(
-        self,
-        *,
-        with_content: _builtins.bool = ...,
+        overlaps: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        excluded: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_content", b"with_content"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded", b"excluded", "groups", b"groups", "overlaps", b"overlaps", "partials", b"partials", "usages", b"usages"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PieceListing: _TypeAlias = PieceListing  # noqa: Y015
+Global___ScannedCounts: _TypeAlias = ScannedCounts  # noqa: Y015
 
 @_typing.final
-class LinePiece(_message.Message):
-    """A record that is a piece of a split line."""
+class ValueUsage(_message.Message):
+    """How many values of a field the statistics could use."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    SPLIT_ID_FIELD_NUMBER: _builtins.int
-    SIZE_BYTES_FIELD_NUMBER: _builtins.int
-    RECORD_FIELD_NUMBER: _builtins.int
-    split_id: _builtins.str
-    """The id of the line."""
-    size_bytes: _builtins.int
-    """The size of the key, the value and the headers."""
-    @_builtins.property
-    def record(self) -> _broker_service_pb2.SubscribedRecord:
-        """The record, perhaps without its content."""
-
-    def __init__(
-        self,
-        *,
-        split_id: _builtins.str = ...,
-        size_bytes: _builtins.int = ...,
-        record: _broker_service_pb2.SubscribedRecord | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record", "size_bytes", b"size_bytes", "split_id", b"split_id"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___LinePiece: _TypeAlias = LinePiece  # noqa: Y015
-
-@_typing.final
-class SplitLines(_message.Message):
-    """Split lines, on which a worker tries the query of an erasure."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    LINES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___SplitLine]:
-        """The lines."""
-
-    def __init__(
-        self,
-        *,
-        lines: _abc.Iterable[Global___SplitLine] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SplitLines: _TypeAlias = SplitLines  # noqa: Y015
-
-@_typing.final
-class SplitLine(_message.Message):
-    """Consecutive pieces of one line."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    PIECES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[_broker_service_pb2.SubscribedRecord]:
-        """The pieces, in their order."""
-
-    def __init__(
-        self,
-        *,
-        pieces: _abc.Iterable[_broker_service_pb2.SubscribedRecord] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["pieces", b"pieces"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SplitLine: _TypeAlias = SplitLine  # noqa: Y015
-
-@_typing.final
-class SplitLineFindings(_message.Message):
-    """The result for `SplitLines`."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    REACHES_FIELD_NUMBER: _builtins.int
-    @_builtins.property
-    def reaches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """For each line, one `Reach` for each term of the query."""
-
-    def __init__(
-        self,
-        *,
-        reaches: _abc.Iterable[_builtins.bytes] | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["reaches", b"reaches"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___SplitLineFindings: _TypeAlias = SplitLineFindings  # noqa: Y015
-
-@_typing.final
-class MatchedRun(_message.Message):
-    """Consecutive records that match."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    START_OFFSET_FIELD_NUMBER: _builtins.int
-    END_OFFSET_FIELD_NUMBER: _builtins.int
-    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
-    start_offset: _builtins.int
-    """The first offset."""
-    end_offset: _builtins.int
-    """The offset after the last one."""
-    leader_epoch: _builtins.int
-    """The leader epoch of their batches."""
-    def __init__(
-        self,
-        *,
-        start_offset: _builtins.int = ...,
-        end_offset: _builtins.int = ...,
-        leader_epoch: _builtins.int = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "leader_epoch", b"leader_epoch", "start_offset", b"start_offset"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___MatchedRun: _TypeAlias = MatchedRun  # noqa: Y015
-
-@_typing.final
-class SignatureCounting(_message.Message):
-    """How to count hits by their signature, which is a level and a message without its values."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    INTERVAL_MS_FIELD_NUMBER: _builtins.int
-    NEW_SINCE_MS_FIELD_NUMBER: _builtins.int
-    interval_ms: _builtins.int
-    """The shortest time bucket that the search can use, milliseconds."""
-    new_since_ms: _builtins.int
-    """As in `PatternSummary`."""
-    def __init__(
-        self,
-        *,
-        interval_ms: _builtins.int = ...,
-        new_since_ms: _builtins.int | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__new_since_ms: _TypeAlias = _typing.Literal["new_since_ms"]  # noqa: Y015
-    _WhichOneofArgType__new_since_ms: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__new_since_ms) -> _WhichOneofReturnType__new_since_ms | None: ...
-
-Global___SignatureCounting: _TypeAlias = SignatureCounting  # noqa: Y015
-
-@_typing.final
-class SignatureCount(_message.Message):
-    """The hits with one signature. Fields that `LogPattern` also has mean the same."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    LEVEL_FIELD_NUMBER: _builtins.int
-    TEXT_FIELD_NUMBER: _builtins.int
-    FIRST_MS_FIELD_NUMBER: _builtins.int
-    LAST_MS_FIELD_NUMBER: _builtins.int
-    INTERVAL_MS_FIELD_NUMBER: _builtins.int
-    COUNTS_FIELD_NUMBER: _builtins.int
-    RECENT_COUNT_FIELD_NUMBER: _builtins.int
+    USED_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
     EXAMPLE_FIELD_NUMBER: _builtins.int
-    level: _builtins.str
-    """The level."""
-    text: _builtins.str
-    """The masked message."""
-    first_ms: _builtins.int
-    """The earliest timestamp."""
-    last_ms: _builtins.int
-    """The latest timestamp."""
-    interval_ms: _builtins.int
-    """The length of a time bucket, milliseconds."""
-    recent_count: _builtins.int
-    """The number of hits from `SignatureCounting.new_since_ms` on."""
-    @_builtins.property
-    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The number of hits in each bucket, from that of `first_ms` to that of `last_ms`."""
+    used: _builtins.int
+    """The number of values that were used."""
+    skipped: _builtins.int
+    """The number of values that were skipped."""
+    example: _builtins.str
+    """The start of a skipped value, in quotes."""
+    def __init__(
+        self,
+        *,
+        used: _builtins.int = ...,
+        skipped: _builtins.int = ...,
+        example: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["example", b"example", "skipped", b"skipped", "used", b"used"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+Global___ValueUsage: _TypeAlias = ValueUsage  # noqa: Y015
+
+@_typing.final
+class FieldListOptions(_message.Message):
+    """How to list fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LISTING_FIELD_NUMBER: _builtins.int
+    WITH_PREFIXES_FIELD_NUMBER: _builtins.int
+    with_prefixes: _builtins.bool
+    """Also tally each member of `attributes`, `extra` and `message` under its prefixed name, as a duplicate."""
     @_builtins.property
-    def example(self) -> _search_patterns_pb2.PatternExample:
-        """The latest hit."""
+    def listing(self) -> _search_fields_pb2.ListFieldsRequest:
+        """Only `top`, `fields` and `value_contains` apply."""
 
     def __init__(
         self,
         *,
-        level: _builtins.str = ...,
-        text: _builtins.str = ...,
-        first_ms: _builtins.int = ...,
-        last_ms: _builtins.int = ...,
-        interval_ms: _builtins.int = ...,
-        counts: _abc.Iterable[_builtins.int] | None = ...,
-        recent_count: _builtins.int = ...,
-        example: _search_patterns_pb2.PatternExample | None = ...,
+        listing: _search_fields_pb2.ListFieldsRequest | None = ...,
+        with_prefixes: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["listing", b"listing", "with_prefixes", b"with_prefixes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___SignatureCount: _TypeAlias = SignatureCount  # noqa: Y015
+Global___FieldListOptions: _TypeAlias = FieldListOptions  # noqa: Y015
 
 @_typing.final
 class ScannedFields(_message.Message):
@@ -992,78 +1043,665 @@ class ScannedField(_message.Message):
 Global___ScannedField: _TypeAlias = ScannedField  # noqa: Y015
 
 @_typing.final
-class ValueUsage(_message.Message):
-    """How many values of a field the statistics could use."""
+class SignatureCounting(_message.Message):
+    """How to count hits by their signature, which is a level and a message without its values."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    USED_FIELD_NUMBER: _builtins.int
-    SKIPPED_FIELD_NUMBER: _builtins.int
-    EXAMPLE_FIELD_NUMBER: _builtins.int
-    used: _builtins.int
-    """The number of values that were used."""
-    skipped: _builtins.int
-    """The number of values that were skipped."""
-    example: _builtins.str
-    """The start of a skipped value, in quotes."""
+    INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    NEW_SINCE_MS_FIELD_NUMBER: _builtins.int
+    interval_ms: _builtins.int
+    """The shortest time bucket that the search can use, milliseconds."""
+    new_since_ms: _builtins.int
+    """As in `PatternSummary`."""
     def __init__(
         self,
         *,
-        used: _builtins.int = ...,
-        skipped: _builtins.int = ...,
-        example: _builtins.str = ...,
+        interval_ms: _builtins.int = ...,
+        new_since_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__new_since_ms: _TypeAlias = _typing.Literal["new_since_ms"]  # noqa: Y015
+    _WhichOneofArgType__new_since_ms: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__new_since_ms) -> _WhichOneofReturnType__new_since_ms | None: ...
+
+Global___SignatureCounting: _TypeAlias = SignatureCounting  # noqa: Y015
+
+@_typing.final
+class ScannedSignatures(_message.Message):
+    """The signatures of one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedCompositeFieldContainer[Global___SignatureCount]:
+        """One entry for each signature."""
+
+    def __init__(
+        self,
+        *,
+        counts: _abc.Iterable[Global___SignatureCount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["example", b"example", "skipped", b"skipped", "used", b"used"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ValueUsage: _TypeAlias = ValueUsage  # noqa: Y015
+Global___ScannedSignatures: _TypeAlias = ScannedSignatures  # noqa: Y015
 
 @_typing.final
-class RemainingSpan(_message.Message):
-    """A range of offsets that has not been scanned."""
+class SignatureCount(_message.Message):
+    """The hits with one signature. Fields that `LogPattern` also has mean the same."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEVEL_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    FIRST_MS_FIELD_NUMBER: _builtins.int
+    LAST_MS_FIELD_NUMBER: _builtins.int
+    INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    RECENT_COUNT_FIELD_NUMBER: _builtins.int
+    EXAMPLE_FIELD_NUMBER: _builtins.int
+    level: _builtins.str
+    """The level."""
+    text: _builtins.str
+    """The masked message."""
+    first_ms: _builtins.int
+    """The earliest timestamp."""
+    last_ms: _builtins.int
+    """The latest timestamp."""
+    interval_ms: _builtins.int
+    """The length of a time bucket, milliseconds."""
+    recent_count: _builtins.int
+    """The number of hits from `SignatureCounting.new_since_ms` on."""
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of hits in each bucket, from that of `first_ms` to that of `last_ms`."""
+
+    @_builtins.property
+    def example(self) -> _search_patterns_pb2.PatternExample:
+        """The latest hit."""
+
+    def __init__(
+        self,
+        *,
+        level: _builtins.str = ...,
+        text: _builtins.str = ...,
+        first_ms: _builtins.int = ...,
+        last_ms: _builtins.int = ...,
+        interval_ms: _builtins.int = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+        recent_count: _builtins.int = ...,
+        example: _search_patterns_pb2.PatternExample | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SignatureCount: _TypeAlias = SignatureCount  # noqa: Y015
+
+@_typing.final
+class EntryTimes(_message.Message):
+    """Narrows the time range of a search within its first and its last millisecond."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    START_NANOS_FIELD_NUMBER: _builtins.int
+    END_NANOS_FIELD_NUMBER: _builtins.int
+    start_nanos: _builtins.int
+    """The nanoseconds by which the range begins after `since_ms`."""
+    end_nanos: _builtins.int
+    """The nanoseconds by which the range ends before `until_ms`."""
+    def __init__(
+        self,
+        *,
+        start_nanos: _builtins.int = ...,
+        end_nanos: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_nanos", b"end_nanos", "start_nanos", b"start_nanos"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EntryTimes: _TypeAlias = EntryTimes  # noqa: Y015
+
+@_typing.final
+class SampleOptions(_message.Message):
+    """A range aggregation of LogQL, and the windows for which it is evaluated."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EXPRESSION_FIELD_NUMBER: _builtins.int
+    FIRST_END_NS_FIELD_NUMBER: _builtins.int
+    STEP_NS_FIELD_NUMBER: _builtins.int
+    RANGE_NS_FIELD_NUMBER: _builtins.int
+    WINDOW_COUNT_FIELD_NUMBER: _builtins.int
+    GROUPING_FIELD_NUMBER: _builtins.int
+    WITHOUT_FIELD_NUMBER: _builtins.int
+    COUNTING_FIELD_NUMBER: _builtins.int
+    expression: _builtins.str
+    """The range aggregation, in LogQL."""
+    first_end_ns: _builtins.str
+    """The end of the first window, nanoseconds since 1970 UTC. The three times are decimal, because they can exceed 64 bits."""
+    step_ns: _builtins.str
+    """The distance between the ends of two windows."""
+    range_ns: _builtins.str
+    """The length of a window."""
+    window_count: _builtins.int
+    """The number of windows."""
+    without: _builtins.bool
+    """All labels except those in `grouping` distinguish series."""
+    @_builtins.property
+    def grouping(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The labels that distinguish series, sorted."""
+
+    @_builtins.property
+    def counting(self) -> _search_service_pb2.SearchCounting:
+        """If it has an interval, this count gives the same result as the pipeline, so summaries and columns can stand for lines."""
+
+    def __init__(
+        self,
+        *,
+        expression: _builtins.str = ...,
+        first_end_ns: _builtins.str = ...,
+        step_ns: _builtins.str = ...,
+        range_ns: _builtins.str = ...,
+        window_count: _builtins.int = ...,
+        grouping: _abc.Iterable[_builtins.str] | None = ...,
+        without: _builtins.bool = ...,
+        counting: _search_service_pb2.SearchCounting | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counting", b"counting", "expression", b"expression", "first_end_ns", b"first_end_ns", "grouping", b"grouping", "range_ns", b"range_ns", "step_ns", b"step_ns", "window_count", b"window_count", "without", b"without"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SampleOptions: _TypeAlias = SampleOptions  # noqa: Y015
+
+@_typing.final
+class ScannedSamples(_message.Message):
+    """The series of one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERIES_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    failure: _builtins.str
+    """Describes a line that left the pipeline with an error. Empty on success."""
+    @_builtins.property
+    def series(self) -> _containers.RepeatedCompositeFieldContainer[Global___SampledSeries]:
+        """The series."""
+
+    def __init__(
+        self,
+        *,
+        series: _abc.Iterable[Global___SampledSeries] | None = ...,
+        failure: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "series", b"series"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScannedSamples: _TypeAlias = ScannedSamples  # noqa: Y015
+
+@_typing.final
+class SampledSeries(_message.Message):
+    """The states of a range function for one series. Each state summarizes the lines that lie in the same run of windows. The states are
+    stored as columns of equal length, and each function fills only the columns that it needs.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LABEL_NAMES_FIELD_NUMBER: _builtins.int
+    LABEL_VALUES_FIELD_NUMBER: _builtins.int
+    FIRST_WINDOWS_FIELD_NUMBER: _builtins.int
+    END_WINDOWS_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    SQUARED_DEVIATIONS_FIELD_NUMBER: _builtins.int
+    TIMES_MS_FIELD_NUMBER: _builtins.int
+    NANOS_FIELD_NUMBER: _builtins.int
+    OFFSETS_FIELD_NUMBER: _builtins.int
+    FREQUENCIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def label_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the labels, sorted."""
+
+    @_builtins.property
+    def label_values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The value of each label."""
+
+    @_builtins.property
+    def first_windows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The index of the first window."""
+
+    @_builtins.property
+    def end_windows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The index after that of the last window."""
+
+    @_builtins.property
+    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """A sum, a mean, or the value of one line."""
+
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of values."""
+
+    @_builtins.property
+    def squared_deviations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """The sum of the squared deviations from the mean."""
+
+    @_builtins.property
+    def times_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The timestamp of the first or the last line."""
+
+    @_builtins.property
+    def nanos(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The nanoseconds of that line within its millisecond."""
+
+    @_builtins.property
+    def offsets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The offset of that line."""
+
+    @_builtins.property
+    def frequencies(self) -> _containers.RepeatedCompositeFieldContainer[Global___ValueFrequencies]:
+        """The values for a quantile."""
+
+    def __init__(
+        self,
+        *,
+        label_names: _abc.Iterable[_builtins.str] | None = ...,
+        label_values: _abc.Iterable[_builtins.str] | None = ...,
+        first_windows: _abc.Iterable[_builtins.int] | None = ...,
+        end_windows: _abc.Iterable[_builtins.int] | None = ...,
+        values: _abc.Iterable[_builtins.float] | None = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+        squared_deviations: _abc.Iterable[_builtins.float] | None = ...,
+        times_ms: _abc.Iterable[_builtins.int] | None = ...,
+        nanos: _abc.Iterable[_builtins.int] | None = ...,
+        offsets: _abc.Iterable[_builtins.int] | None = ...,
+        frequencies: _abc.Iterable[Global___ValueFrequencies] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "end_windows", b"end_windows", "first_windows", b"first_windows", "frequencies", b"frequencies", "label_names", b"label_names", "label_values", b"label_values", "nanos", b"nanos", "offsets", b"offsets", "squared_deviations", b"squared_deviations", "times_ms", b"times_ms", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SampledSeries: _TypeAlias = SampledSeries  # noqa: Y015
+
+@_typing.final
+class ValueFrequencies(_message.Message):
+    """Values with their frequencies. The finite values are either all exact or all in bins."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NotFiniteEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NUMBERS_FIELD_NUMBER: _builtins.int
+    NUMBER_COUNTS_FIELD_NUMBER: _builtins.int
+    BINS_FIELD_NUMBER: _builtins.int
+    BIN_COUNTS_FIELD_NUMBER: _builtins.int
+    LOW_FIELD_NUMBER: _builtins.int
+    HIGH_FIELD_NUMBER: _builtins.int
+    NOT_FINITE_FIELD_NUMBER: _builtins.int
+    low: _builtins.float
+    """The smallest finite value."""
+    high: _builtins.float
+    """The largest finite value."""
+    @_builtins.property
+    def numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
+        """The exact values."""
+
+    @_builtins.property
+    def number_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The frequency of each of `numbers`."""
+
+    @_builtins.property
+    def bins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The logarithmic bins that have values."""
+
+    @_builtins.property
+    def bin_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The frequency of each of `bins`."""
+
+    @_builtins.property
+    def not_finite(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The frequencies of `nan`, `inf` and `-inf`."""
+
+    def __init__(
+        self,
+        *,
+        numbers: _abc.Iterable[_builtins.float] | None = ...,
+        number_counts: _abc.Iterable[_builtins.int] | None = ...,
+        bins: _abc.Iterable[_builtins.int] | None = ...,
+        bin_counts: _abc.Iterable[_builtins.int] | None = ...,
+        low: _builtins.float = ...,
+        high: _builtins.float = ...,
+        not_finite: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bin_counts", b"bin_counts", "bins", b"bins", "high", b"high", "low", b"low", "not_finite", b"not_finite", "number_counts", b"number_counts", "numbers", b"numbers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ValueFrequencies: _TypeAlias = ValueFrequencies  # noqa: Y015
+
+@_typing.final
+class StreamListing(_message.Message):
+    """How to list streams."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ITEM_FIELD_NUMBER: _builtins.int
+    LABEL_FIELD_NUMBER: _builtins.int
+    item: Global___StreamItem.ValueType
+    """The items to return."""
+    label: _builtins.str
+    """The label for `STREAM_ITEM_LABEL_VALUE`."""
+    def __init__(
+        self,
+        *,
+        item: Global___StreamItem.ValueType = ...,
+        label: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["item", b"item", "label", b"label"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StreamListing: _TypeAlias = StreamListing  # noqa: Y015
+
+@_typing.final
+class ScannedStreams(_message.Message):
+    """The streams of one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ITEMS_FIELD_NUMBER: _builtins.int
+    LINES_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    lines: _builtins.int
+    """The number of lines in the streams."""
+    size_bytes: _builtins.int
+    """The size of those lines."""
+    @_builtins.property
+    def items(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The distinct items, sorted."""
+
+    def __init__(
+        self,
+        *,
+        items: _abc.Iterable[_builtins.str] | None = ...,
+        lines: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "lines", b"lines", "size_bytes", b"size_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScannedStreams: _TypeAlias = ScannedStreams  # noqa: Y015
+
+@_typing.final
+class ErasureMatchOptions(_message.Message):
+    """Selects the matches of an erasure."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ErasureMatchOptions: _TypeAlias = ErasureMatchOptions  # noqa: Y015
+
+@_typing.final
+class ErasureMatches(_message.Message):
+    """The matches of an erasure in one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MATCHED_FIELD_NUMBER: _builtins.int
+    FURTHER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The records that the erasure removes."""
+
+    @_builtins.property
+    def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
+        """The records that only an erasure with `anywhere` would match."""
+
+    def __init__(
+        self,
+        *,
+        matched: _abc.Iterable[Global___MatchedRun] | None = ...,
+        further: _abc.Iterable[Global___MatchedRun] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["further", b"further", "matched", b"matched"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ErasureMatches: _TypeAlias = ErasureMatches  # noqa: Y015
+
+@_typing.final
+class MatchedRun(_message.Message):
+    """Consecutive records that match."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
-    SIZE_BYTES_FIELD_NUMBER: _builtins.int
-    BOUND_MS_FIELD_NUMBER: _builtins.int
-    BOUND_HAS_NO_NANOS_FIELD_NUMBER: _builtins.int
-    IS_ARCHIVED_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The first offset."""
     end_offset: _builtins.int
     """The offset after the last one."""
-    size_bytes: _builtins.int
-    """An estimate of its stored size."""
-    bound_ms: _builtins.int
-    """No record of the chunk sorts before this timestamp, in the direction of the search. Unset: not known."""
-    bound_has_no_nanos: _builtins.bool
-    """`SearchHit.nanos` is zero for all remaining hits with the timestamp `bound_ms`. False: not known."""
-    is_archived: _builtins.bool
-    """The chunk is only in the archive, so its scan mostly waits for downloads."""
+    leader_epoch: _builtins.int
+    """The leader epoch of their batches."""
     def __init__(
         self,
         *,
         start_offset: _builtins.int = ...,
         end_offset: _builtins.int = ...,
-        size_bytes: _builtins.int = ...,
-        bound_ms: _builtins.int | None = ...,
-        bound_has_no_nanos: _builtins.bool = ...,
-        is_archived: _builtins.bool = ...,
+        leader_epoch: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "is_archived", b"is_archived", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "leader_epoch", b"leader_epoch", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__bound_ms: _TypeAlias = _typing.Literal["bound_ms"]  # noqa: Y015
-    _WhichOneofArgType__bound_ms: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__bound_ms) -> _WhichOneofReturnType__bound_ms | None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___RemainingSpan: _TypeAlias = RemainingSpan  # noqa: Y015
+Global___MatchedRun: _TypeAlias = MatchedRun  # noqa: Y015
+
+@_typing.final
+class PieceListing(_message.Message):
+    """How to list the pieces of split lines."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WITH_CONTENT_FIELD_NUMBER: _builtins.int
+    with_content: _builtins.bool
+    """Also return their keys, values and headers."""
+    def __init__(
+        self,
+        *,
+        with_content: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_content", b"with_content"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PieceListing: _TypeAlias = PieceListing  # noqa: Y015
+
+@_typing.final
+class LinePieces(_message.Message):
+    """The pieces of split lines in one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PIECES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[Global___LinePiece]:
+        """The pieces, in the order of their offsets."""
+
+    def __init__(
+        self,
+        *,
+        pieces: _abc.Iterable[Global___LinePiece] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pieces", b"pieces"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LinePieces: _TypeAlias = LinePieces  # noqa: Y015
+
+@_typing.final
+class LinePiece(_message.Message):
+    """A record that is a piece of a split line."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPLIT_ID_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    RECORD_FIELD_NUMBER: _builtins.int
+    split_id: _builtins.str
+    """The id of the line."""
+    size_bytes: _builtins.int
+    """The size of the key, the value and the headers."""
+    @_builtins.property
+    def record(self) -> _broker_service_pb2.SubscribedRecord:
+        """The record, perhaps without its content."""
+
+    def __init__(
+        self,
+        *,
+        split_id: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        record: _broker_service_pb2.SubscribedRecord | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record", "size_bytes", b"size_bytes", "split_id", b"split_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LinePiece: _TypeAlias = LinePiece  # noqa: Y015
+
+@_typing.final
+class SplitLines(_message.Message):
+    """Split lines, on which a worker tries the query of an erasure."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___SplitLine]:
+        """The lines."""
+
+    def __init__(
+        self,
+        *,
+        lines: _abc.Iterable[Global___SplitLine] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lines", b"lines"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLines: _TypeAlias = SplitLines  # noqa: Y015
+
+@_typing.final
+class SplitLine(_message.Message):
+    """Consecutive pieces of one line."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PIECES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[_broker_service_pb2.SubscribedRecord]:
+        """The pieces, in their order."""
+
+    def __init__(
+        self,
+        *,
+        pieces: _abc.Iterable[_broker_service_pb2.SubscribedRecord] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pieces", b"pieces"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLine: _TypeAlias = SplitLine  # noqa: Y015
+
+@_typing.final
+class SplitLineFindings(_message.Message):
+    """The result for `SplitLines`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REACHES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def reaches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """For each line, one `Reach` for each term of the query."""
+
+    def __init__(
+        self,
+        *,
+        reaches: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reaches", b"reaches"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SplitLineFindings: _TypeAlias = SplitLineFindings  # noqa: Y015
 
 @_typing.final
 class ScanTask(_message.Message):
@@ -1094,7 +1732,7 @@ class ScanTask(_message.Message):
 
     @_builtins.property
     def split_lines(self) -> Global___SplitLines:
-        """In the task. Only the request's topic and query apply."""
+        """In the task. Only the request's `topic` and `erasure` apply."""
 
     def __init__(
         self,

@@ -19,6 +19,30 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class StandingCounts(_message.Message):
+    """The queries of a scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    QUERIES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingCount]:
+        """The queries."""
+
+    def __init__(
+        self,
+        *,
+        queries: _abc.Iterable[Global___StandingCount] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["queries", b"queries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StandingCounts: _TypeAlias = StandingCounts  # noqa: Y015
+
+@_typing.final
 class StandingCount(_message.Message):
     """One query of a scan."""
 
@@ -85,6 +109,30 @@ class BucketTier(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___BucketTier: _TypeAlias = BucketTier  # noqa: Y015
+
+@_typing.final
+class StandingResults(_message.Message):
+    """The outcome of `StandingCounts`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___StandingResult]:
+        """One result for each query."""
+
+    def __init__(
+        self,
+        *,
+        results: _abc.Iterable[Global___StandingResult] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StandingResults: _TypeAlias = StandingResults  # noqa: Y015
 
 @_typing.final
 class StandingResult(_message.Message):

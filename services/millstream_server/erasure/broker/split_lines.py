@@ -62,7 +62,7 @@ class SplitLineFinder:
         query = ErasureQuery(self._wanted.query, anywhere=self._wanted.anywhere)
         lines = SplitLines(query, pieces)
         for windows in lines.portions():
-            await self._examine(query, windows, lines)
+            await self._examine(windows, lines)
         matching = lines.matching(query.reach)
         ranges = runs_of(matching)
         further = set(runs_of(lines.matching(Reach.ANYWHERE))).difference(ranges)
@@ -88,9 +88,10 @@ class SplitLineFinder:
             if _place_of(piece) in pieces
         }
 
-    async def _examine(self, query: ErasureQuery, windows: list[Window], lines: SplitLines) -> None:
+    async def _examine(self, windows: list[Window], lines: SplitLines) -> None:
         records = await self._read({piece for window in windows for piece in window})
-        task = pb.ScanTask(request=pb.SearchSpanRequest(topic=self._topic, query=query.plan))
+        erasure = pb.ErasureFilter(query=self._wanted.query, anywhere=self._wanted.anywhere)
+        task = pb.ScanTask(request=pb.SearchSpanRequest(topic=self._topic, erasure=erasure))
         split_ids = []
         for window in windows:
             contents = [records[piece] for piece in window if piece in records]

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.scan.time_range import unreturned_times
+from millstream_server.search.scan.messages import unreturned_times
 from millstream_server.storage.log.chunks import StoredChunk, timestamp_by_type
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig

@@ -13,6 +13,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.broker.chunks import evicted_chunk, in_time_range
+from millstream_server.search.older_versions.messages_0_4 import serve_untyped
 from millstream_server.search.workers import Workers
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.model.errors import StorageError
@@ -95,6 +96,8 @@ class PartitionSearch:
         self, request: pb.SearchSpanRequest, caller: Caller
     ) -> pb.SearchSpanResponse:
         """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
+        if request.WhichOneof("kind") is None:
+            return await serve_untyped(self.search, request)
         return await self.search(request)
 
     async def search(self, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:

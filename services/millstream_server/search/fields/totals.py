@@ -109,9 +109,9 @@ class FieldTotals:
         return not self._with_prefixes and any(name.startswith(PREFIXES) for name in self._fields)
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
-        """Select the collector of fields."""
-        request.list_fields.CopyFrom(self._asked)
-        request.list_prefixed_fields = self._with_prefixes
+        """Ask a scan for the fields of its lines."""
+        request.fields.listing.CopyFrom(self._asked)
+        request.fields.with_prefixes = self._with_prefixes
 
     def add(self, response: pb.SearchSpanResponse) -> Iterator[None]:
         """Merge the tallies of a scan, and yield between the steps."""

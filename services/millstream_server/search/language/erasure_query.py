@@ -58,14 +58,6 @@ class ErasureQuery:
         self._leaves = list(_leaves_of(term))
         #: The reach of the erasure.
         self.reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
-        #: The query for a scan, which ``of_plan`` reads.
-        self.plan = erasure_plan(query, anywhere=anywhere)
-
-    @classmethod
-    def of_plan(cls, plan: str) -> "ErasureQuery":
-        """Return the query of ``erasure_plan``. Raises QueryError."""
-        reach, _, query = plan.removeprefix(ERASURE_PREFIX).partition(" ")
-        return cls(query, anywhere=reach == Reach.ANYWHERE.name)
 
     def matches(self, line: Line) -> bool:
         """True if an erasure with the widest reach would remove a line."""

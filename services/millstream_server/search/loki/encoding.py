@@ -10,9 +10,9 @@ from decimal import Decimal
 from msgspec.json import encode
 
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
-from millstream_server.search.logql.lines.entry import Entry
-from millstream_server.search.logql.samples.series import Matrix
+from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.units import SECOND_NS
+from millstream_server.search.results.log_entries import LogEntry
 
 Parts = Iterator[bytes]
 
@@ -56,9 +56,9 @@ def array(items: Iterable[bytes]) -> Parts:
     yield b"]"
 
 
-def streams(entries: Iterable[Entry], *, categorized: bool) -> Parts:
+def streams(entries: Iterable[LogEntry], *, categorized: bool) -> Parts:
     """Encode lines as a list of streams. The lines of each stream keep their order."""
-    by_labels: dict[bytes, list[Entry]] = {}
+    by_labels: dict[bytes, list[LogEntry]] = {}
     for entry in entries:
         if categorized:
             # Grafana selects the context of a line by its stream, which must have all levels.
@@ -114,11 +114,11 @@ def _series(key: bytes, series: Iterable[tuple[bytes, Iterable[bytes]]]) -> Part
     yield b"]"
 
 
-def _line(entry: Entry) -> bytes:
+def _line(entry: LogEntry) -> bytes:
     return encode((str(entry.time_ns), entry.line))
 
 
-def _categorized_line(entry: Entry) -> bytes:
+def _categorized_line(entry: LogEntry) -> bytes:
     level = {_LEVEL: entry.stream[_LEVEL]} if _LEVEL in entry.stream else {}
     categories = {"structuredMetadata": level | entry.metadata, "parsed": entry.parsed}
     return encode((str(entry.time_ns), entry.line, categories))

@@ -70,7 +70,7 @@ class PatternListing:
         self._patterns: list[_Pattern] = []
 
     def ask(self, request: SearchSpanRequest) -> None:
-        """Select the collector of signatures."""
+        """Ask a scan for the signatures of its lines."""
         times_ms = self._asked_times(request) or [0]
         request.signatures.interval_ms = interval_for(min(times_ms), max(times_ms))
         if self._new_since_ms is not None:
@@ -121,7 +121,7 @@ class PatternListing:
         return [scope.since_ms, max(scope.since_ms, min(end_ms, self._now_ms))]
 
     def _add(self, response: SearchSpanResponse) -> Steps[None]:
-        for count in response.signatures:
+        for count in response.signatures.counts:
             tally = Tally.from_proto(count)
             self._lines += tally.count
             self.note_lines_at(tally.first_ms, tally.last_ms)

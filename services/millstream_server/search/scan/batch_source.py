@@ -4,17 +4,21 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import repeat
+from typing import TYPE_CHECKING
 
 from millstream.record import BatchHeader
 from millstream_server.search.scan.candidates import BatchRecords, batch_records
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.frames import Frames
-from millstream_server.search.scan.source import Block, Candidate, Decode, Selection
+from millstream_server.search.scan.source import Block, Candidate, Decode, OnUndecodable, Selection
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
+
+if TYPE_CHECKING:
+    from millstream_server.search.scan.column_block import ColumnBlock
 
 # Each search for needles passes over its data several times, so that data should fit in the cache.
 _GROUP_BYTES = 1024 * 1024
@@ -52,6 +56,15 @@ class BatchSource:
             self._frames.verify(group)
             for index, positions in self._batches(group, selection):
                 yield index, partial(decode, index, header(index), positions, selection)
+
+    def column_blocks(
+        self, selection: Selection, topic: str, names: Sequence[str], on_undecodable: OnUndecodable
+    ) -> Iterator[tuple[int, "ColumnBlock"]]:
+        """Decode the selected records, and extract their columns."""
+        # A worker that only searches need not load numpy.
+        from millstream_server.search.scan.batch_columns import decoded_blocks
+
+        return decoded_blocks(self, selection, topic, names, on_undecodable)
 
     def bound_ms(
         self, indexes: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
@@ -95,7 +108,7 @@ class BatchSource:
         start, end = frames.starts[group[0]], frames.ends[group[-1]]
         positions = None
         if not compressed.issuperset(group):
-            positions = compiled(selection.query)[1].positions_in(frames.view[start:end])
+            positions = compiled(selection.filter).prefilter.positions_in(frames.view[start:end])
         if positions is None:
             return zip(reversed(group) if selection.backwards else group, repeat(None))
         found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
@@ -114,7 +127,7 @@ class BatchSource:
         frames = self._frames
         if header.codec:
             payload = memoryview(uncompressed(frames.batch(index), header))
-            positions = compiled(selection.query)[1].positions_in(payload)
+            positions = compiled(selection.filter).prefilter.positions_in(payload)
         else:
             start = frames.starts[index] + header.payload_start
             start += RECORDS_AT if header.is_kafka else 0

@@ -11,13 +11,12 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.search.scan.collectors import GroupCollector
 from millstream_server.search.scan.probes import Probes
-from millstream_server.search.scan.source import Block, Candidate, Decode
+from millstream_server.search.scan.source import Block, Candidate, Decode, Selection
 
 if TYPE_CHECKING:
-    from millstream_server.search.scan.window import Window
+    from millstream_server.search.scan.bulk_window import CountWindow
 
 _WINDOW_LINES = 2048
 # Fewer lines are parsed faster one by one.
@@ -27,15 +26,12 @@ _WINDOW_LINES_MIN = 64
 class BulkCounts:
     """Adds to the counts of one scan. Call ``finish`` when the scan stops."""
 
-    def __init__(
-        self, request: pb.SearchSpanRequest, times_ms: range, counts: GroupCollector, probes: Probes
-    ) -> None:
-        self._request = request
-        self._times_ms = times_ms
+    def __init__(self, selection: Selection, counts: GroupCollector, probes: Probes) -> None:
+        self._selection = selection
         self._counts = counts
         self._probes = probes
         self._is_useful = True
-        self._window: Window | None = None
+        self._window: CountWindow | None = None
         # The number of the window's lines that the scan has passed.
         self._passed = 0
 
@@ -51,7 +47,8 @@ class BulkCounts:
                 ends[index] = len(candidates)
             if ends and (rest or len(candidates) >= _WINDOW_LINES or is_late()):
                 yield from self._small_blocks(candidates, ends)
-                candidates, ends = [], {}
+                candidates = []
+                ends = {}
             if rest:
                 yield index, rest
         yield from self._small_blocks(candidates, ends)
@@ -60,7 +57,8 @@ class BulkCounts:
         """Count the lines of the current window that the scan has passed."""
         if self._window is not None:
             self._counts.add_groups(self._window.groups_before(self._passed))
-        self._window, self._passed = None, 0
+        self._window = None
+        self._passed = 0
 
     def _read_ahead(self, decode: Decode, candidates: list[Candidate]) -> Decode | None:
         """Append the candidates of a block, or else return a decoder for the scan."""
@@ -79,9 +77,12 @@ class BulkCounts:
     ) -> Iterator[tuple[int, Decode]]:
         """Yield the blocks of a window that have lines to parse, and its last block. ``ends`` has
         the position after each block's candidates."""
-        rows, first, last_index = self._open(candidates), 0, next(reversed(ends), None)
+        rows = self._open(candidates)
+        first = 0
+        last_index = next(reversed(ends), None)
         for index, end in ends.items():
-            if (stop := bisect_left(rows, end)) > first or index == last_index:
+            stop = bisect_left(rows, end)
+            if stop > first or index == last_index:
                 passed_on = self._pass_on(candidates, rows[first:stop], end)
                 yield index, partial(Block, stop - first, passed_on)
                 first = stop
@@ -105,12 +106,10 @@ class BulkCounts:
         if len(candidates) < _WINDOW_LINES_MIN:
             return range(len(candidates))
         # A worker that only searches need not load numpy.
-        from millstream_server.search.scan.window import Window
+        from millstream_server.search.scan.bulk_window import CountWindow
 
         probes = self._probes.pending.values()
-        self._window = Window(
-            candidates, self._request, self._times_ms, probes, self._counts.borders
-        )
+        self._window = CountWindow(candidates, self._selection, probes)
         # The lines may not be JSON, or the query may have words.
         self._is_useful = 4 * len(self._window.left) < 3 * len(candidates)
         return self._window.left

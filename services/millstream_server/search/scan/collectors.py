@@ -1,82 +1,142 @@
-"""Chooses what a scan does with the records that match. No I/O."""
+"""The interface between a scan and the kinds of result, and the table of those kinds. No I/O.
 
-from collections.abc import Sequence
-from typing import Protocol, runtime_checkable
+A *collector* builds the bounded result of one scan. The scan knows no kind of result. It only asks
+in which forms the collector can take lines, and then uses the cheapest form that its source offers.
+For a count by level, one row group of a sealed segment may thus arrive as finished counts, and the
+next one line by line.
 
+A ``LineCollector`` takes the lines that match the request's filter. A ``ColumnCollector`` takes
+whole columns, and selects the rows itself.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from importlib import import_module
+from typing import TYPE_CHECKING, NamedTuple
+
+from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
-from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.terms import Term
-from millstream_server.search.scan.counts import Counts, FineBorders, Groups
-from millstream_server.search.scan.hits import Hits
-from millstream_server.search.scan.matches import Matches
-from millstream_server.search.scan.source import Candidate
-from millstream_server.search.scan.split_pieces import SplitPieces
+from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
+from millstream_server.search.scan.source import Candidate, StreamSink
 from millstream_server.storage.batches.kafka_records import Fields
 
+if TYPE_CHECKING:
+    from millstream_server.search.scan.column_block import ColumnBlock
+    from millstream_server.search.scan.probes import Probes
 
-class Collector(Protocol):
-    """Builds the bounded result of one scan."""
 
-    #: True if ``add`` needs the parsed line even when there is no query.
-    needs_lines: bool
+class Collector(ABC):
+    """Builds the result of one scan."""
+
     #: True if the scan should stop, and leave the rest of its chunk to other scans.
-    is_full: bool
+    is_full = False
 
+    @abstractmethod
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result into a response."""
+
+
+class ColumnCollector(Collector):
+    """Takes all rows of the time range in blocks of columns, the last block first."""
+
+    #: The fields for which the blocks should have columns.
+    field_names: Sequence[str] = ()
+
+    @abstractmethod
+    def add_columns(self, block: "ColumnBlock", end_offset: int, probes: "Probes") -> None:
+        """Take a block. The records from ``end_offset`` on were in earlier blocks."""
+
+
+class LineCollector(Collector):
+    """Takes the lines that match, one at a time."""
+
+    #: True if ``add`` needs the parsed line even when there is no filter.
+    needs_lines = False
+    #: True if the broker sorts the result by time, so the rest of the chunk needs bounds.
+    returns_hits = False
+    #: True once such a result has a hit.
+    has_hits = False
+    #: True if the hits of one millisecond are sorted by ``record_nanos``.
+    sorts_by_record_nanos = False
+    #: If set, a source may pass whole streams to this function instead of yielding their lines.
+    stream_sink: StreamSink | None = None
+
+    def __init__(self, term: Term | None) -> None:
+        #: The filter that the scan applies. A collector may replace it with a cheaper equivalent.
+        self.term = term
+
+    @abstractmethod
     def add(
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:
         """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
 
-    def write(self, response: pb.SearchSpanResponse) -> None:
-        """Put the result into a response."""
 
+class BulkCollector(LineCollector):
+    """Decodes many lines together, and can exceed its limits by some hundred lines."""
 
-@runtime_checkable
-class BulkCollector(Collector, Protocol):
-    """A collector that decodes lines itself, and can exceed its limits by some hundred lines."""
-
+    @abstractmethod
     def add_all(self, hits: Sequence[Candidate]) -> None:
         """Take several records that match."""
 
 
-@runtime_checkable
-class GroupCollector(Collector, Protocol):
-    """A collector that also accepts lines which were counted as the request's ``count`` says."""
+class GroupCollector(LineCollector):
+    """Also takes lines that a source has counted by their summaries or columns."""
 
-    @property
-    def borders(self) -> FineBorders | None:
-        """None if the timestamp of a line determines its bucket."""
+    #: The groups in which the source must count.
+    counting: SearchCounting
+    #: None if the timestamp of a line determines its bucket.
+    borders: FineBorders | None = None
 
-    def add_groups(self, groups: Groups) -> None:
-        """Add lines that were counted by their summaries or columns."""
+    @abstractmethod
+    def add_groups(self, groups: GroupCounts) -> None:
+        """Add lines that have been counted."""
 
 
-def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
-    """Return the collector that a request selects."""
-    if request.HasField("entries"):
-        from millstream_server.search.scan.entry_hits import EntryHits
+class ResultKind(NamedTuple):
+    """Locates the collector of a kind. Its module is imported on first use, so that a worker which
+    only returns hits never loads numpy."""
 
-        return EntryHits(request, query)
-    if request.streams:
-        from millstream_server.search.scan.stream_counts import StreamCollector
+    module: str
+    #: The class or function that is called with the request and its compiled filter.
+    factory: str
+    #: An erasure must also find aborted records, and must not fail on lines that cannot be parsed.
+    is_for_erasure: bool = False
 
-        return StreamCollector(request)
-    if request.HasField("pieces"):
-        return SplitPieces(request)
-    if isinstance(query, ErasureQuery):
-        return Matches(request, query)
-    if request.HasField("list_fields"):
-        # A worker that only searches need not load numpy.
-        from millstream_server.search.scan.field_counts import FieldCollector
+    def new_collector(self, request: pb.SearchSpanRequest, term: Term | None) -> Collector:
+        """Return the collector for one scan."""
+        factory: Callable[[pb.SearchSpanRequest, Term | None], Collector]
+        factory = getattr(import_module(self.module), self.factory)
+        return factory(request, term)
 
-        return FieldCollector(request)
-    if request.HasField("signatures"):
-        from millstream_server.search.scan.signature_counts import SignatureCounts
 
-        return SignatureCounts(request)
-    if request.samples:
-        from millstream_server.search.scan.samples import CountedSamples, Samples
+#: One row for each member of ``SearchSpanRequest.kind``.
+KINDS = {
+    "hits": ResultKind("millstream_server.search.results.hits", "HitCollector"),
+    "counts": ResultKind("millstream_server.search.results.counts.collector", "CountCollector"),
+    "fields": ResultKind("millstream_server.search.fields.collector", "FieldCollector"),
+    "signatures": ResultKind("millstream_server.search.patterns.collector", "SignatureCollector"),
+    "standing": ResultKind(
+        "millstream_server.search.results.standing.collector", "StandingCollector"
+    ),
+    "log_entries": ResultKind("millstream_server.search.results.log_entries", "LogEntryCollector"),
+    "samples": ResultKind("millstream_server.search.results.samples.collector", "sample_collector"),
+    "streams": ResultKind("millstream_server.search.results.streams.collector", "StreamCollector"),
+    "erasure_matches": ResultKind(
+        "millstream_server.search.results.erasure_matches",
+        "ErasureMatchCollector",
+        is_for_erasure=True,
+    ),
+    "split_pieces": ResultKind(
+        "millstream_server.search.results.split_pieces", "SplitPieceCollector", is_for_erasure=True
+    ),
+}
 
-        return (CountedSamples if request.count.interval_ms else Samples)(request, query)
-    return Counts(request) if request.HasField("count") else Hits(request, query)
+
+def kind_of(request: pb.SearchSpanRequest) -> ResultKind:
+    """Return the kind of result that a request selects. The default is hits."""
+    if request.for_erasure:
+        return KINDS["split_pieces" if request.HasField("pieces") else "erasure_matches"]
+    return KINDS[request.WhichOneof("kind") or "hits"]

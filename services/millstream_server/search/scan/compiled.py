@@ -1,24 +1,33 @@
-"""Keeps the recent queries of a worker ready for scanning. No I/O."""
+"""Keeps the recent filters of a worker ready for scanning. No I/O."""
 
 from functools import lru_cache
+from typing import NamedTuple
 
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.language.plans import ERASURE_PREFIX, PLAN_PREFIX
 from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.needles import Prefilter
 
 
+class CompiledFilter(NamedTuple):
+    """A filter, and the cheap test of raw bytes that precedes it."""
+
+    #: None if every line matches.
+    term: Term | None
+    prefilter: Prefilter
+
+
 @lru_cache(maxsize=64)
-def compiled(text: str) -> tuple[Term | None, Prefilter]:
-    """Return a query, which is None if it is empty, and its prefilter. Raises QueryError."""
-    query: Term | None
-    if text.startswith(PLAN_PREFIX):
+def compiled(source: ScanFilter) -> CompiledFilter:
+    """Compile a filter. Raises QueryError."""
+    term: Term | None
+    if source.language == "logql":
         from millstream_server.search.logql.pipeline.pipeline import pipeline_for
 
-        query = pipeline_for(text.removeprefix(PLAN_PREFIX))
-    elif text.startswith(ERASURE_PREFIX):
-        query = ErasureQuery.of_plan(text)
+        term = pipeline_for(source.text)
+    elif source.language == "erasure":
+        term = ErasureQuery(source.text, anywhere=source.anywhere)
     else:
-        query = parse_query(text)
-    return query, Prefilter(query.required() if query else ())
+        term = parse_query(source.text)
+    return CompiledFilter(term, Prefilter(term.required() if term else ()))

@@ -1,8 +1,11 @@
-"""Finds out whether any line of a chunk matches a *probe*, such as ``status=*``. No I/O.
+"""Finds out whether any line of a chunk matches a probe. No I/O.
 
-The scan skips most lines, so it cannot tell a missing field from a missing value. Usually a hit or
-the first line of a sample matches the probe. Otherwise, the probe's own candidates are examined,
-up to a limit. Only a probe whose candidates were all examined is reported as excluded.
+A *probe* is a query of which a search only wants to know whether any line matches. If
+``status>=500`` finds nothing, the probe ``status=*`` shows whether there were no errors, or whether
+no line has that field. The scan cannot tell, because it skips most lines.
+
+Usually a hit or the first line of a sample matches the probe. Otherwise, the probe's own candidates
+are examined, up to a limit. A probe is reported as excluded only if none is left.
 """
 
 from collections.abc import Iterable, Iterator
@@ -13,6 +16,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.messages import ScanFilter, filter_of
 from millstream_server.search.scan.source import (
     Decode,
     RecordSource,
@@ -38,13 +42,16 @@ class Probes:
     def __init__(self, request: pb.SearchSpanRequest, times_ms: range) -> None:
         """Raises QueryError."""
         self._request = request
+        self._asked = request.probes
         self._offsets = range(request.start_offset, request.end_offset)
         self._times_ms = times_ms
         self._work_left = 0
         # A line for each name that may be suggested in place of a missing field.
         self._examples: dict[str, Line] = {}
         #: The probes that no line has matched yet.
-        self.pending = {text: term for text in request.probes if (term := compiled(text)[0])}
+        self.pending = {
+            text: term for text in self._asked.queries if (term := compiled(ScanFilter(text)).term)
+        }
 
     def try_on(self, line: Line) -> None:
         """Note the probes that a line matches."""
@@ -54,22 +61,21 @@ class Probes:
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
         """Look for lines that match the remaining probes, and write the results."""
         for text in list(self.pending):
-            if source.has_known_match(self._selection(text)):
+            if source.has_known_match(self._selection(ScanFilter(text))):
                 del self.pending[text]
-        if self.pending and not self._request.probe_hits_only and not self._begins_late(source):
+        if self.pending and not self._asked.hits_only and not self._begins_late(source):
             # A batch that cannot be decoded leaves the question open. If it may have hits, the scan
             # reports it.
             with suppress(ValueError):
-                if not self._request.probe_without_sample:
+                if not self._asked.without_sample:
                     self._sample(source, results)
                 self._examine_candidates(source, results)
-                if self.pending and self._request.query and results.sampled_lines:
+                own_filter = filter_of(self._request)
+                if self.pending and own_filter.text and results.sampled_lines:
                     self._work_left = _SAMPLE_WORK_MAX
-                    self._note_names(
-                        islice(self._lines(source, self._request.query), _SAMPLE_LINES)
-                    )
+                    self._note_names(islice(self._lines(source, own_filter), _SAMPLE_LINES))
             self._write_names(results)
-        results.matched.extend(text for text in self._request.probes if text not in self.pending)
+        results.matched.extend(text for text in self._asked.queries if text not in self.pending)
 
     def _begins_late(self, source: RecordSource) -> bool:
         """True if the chunk begins after the time range, so a sample would probably be empty."""
@@ -79,8 +85,9 @@ class Probes:
         return first_ms is not None and first_ms >= self._times_ms.stop
 
     def _sample(self, source: RecordSource, results: pb.ProbeResults) -> None:
-        self._work_left, sample = _SAMPLE_WORK_MAX, []
-        for line in islice(self._lines(source, ""), _SAMPLE_LINES):
+        self._work_left = _SAMPLE_WORK_MAX
+        sample = []
+        for line in islice(self._lines(source, ScanFilter()), _SAMPLE_LINES):
             results.sampled_lines += 1
             sample.append(line)
             self.try_on(line)
@@ -103,7 +110,7 @@ class Probes:
         share = _CANDIDATES_WORK_MAX // max(1, len(self.pending))
         for text, term in list(self.pending.items()):
             self._work_left = share
-            lines = self._lines(source, text)
+            lines = self._lines(source, ScanFilter(text))
             first = list(islice(lines, 1))
             if any(map(term.matches, chain(first, lines))):
                 del self.pending[text]
@@ -112,25 +119,26 @@ class Probes:
             if self._work_left > 0:
                 results.excluded.append(text)
 
-    def _selection(self, query: str) -> Selection:
-        return Selection(self._offsets, self._times_ms, query, False)
+    def _selection(self, wanted: ScanFilter) -> Selection:
+        return Selection(self._offsets, self._times_ms, wanted, backwards=False)
 
-    def _blocks(self, source: RecordSource, query: str) -> Iterator[tuple[int, Decode]]:
+    def _blocks(self, source: RecordSource, wanted: ScanFilter) -> Iterator[tuple[int, Decode]]:
         """Yield the first blocks that may match. If there are more, no work is left."""
         bytes_left = _DECODED_BYTES_MAX
-        for index, decode in source.blocks(self._selection(query)):
+        for index, decode in source.blocks(self._selection(wanted)):
             if bytes_left <= 0:
                 self._work_left = 0
                 return
             bytes_left -= source.size_bytes(range(index, index + 1))
             yield index, decode
 
-    def _lines(self, source: RecordSource, query: str) -> Iterator[Line]:
-        """Yield the candidates of a query that are in the time range, while work is left."""
-        for sort_ms, _, _, _, fields in candidates_in(self._blocks(source, query)):
+    def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[Line]:
+        """Yield the candidates of a filter that are in the time range, while work is left."""
+        for sort_ms, _, _, _, fields in candidates_in(self._blocks(source, wanted)):
             if sort_ms in self._times_ms:
-                self._work_left -= _PARSING_WORK + len(fields[3] or b"")
-                yield Line(self._request.topic, *fields[2:])
+                _, _, key, value, headers = fields
+                self._work_left -= _PARSING_WORK + len(value or b"")
+                yield Line(self._request.topic, key, value, headers)
             else:
                 self._work_left -= _SKIPPING_WORK
             if self._work_left <= 0:

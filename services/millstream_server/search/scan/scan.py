@@ -1,7 +1,11 @@
 """Scans the records of one chunk. No I/O.
 
-The scan runs in the direction of the search. It stops early when it has enough hits or has used up
-its time, and then returns the rest of the chunk.
+For ``level>=error``, the source yields only the *candidates* that its index and the prefilter
+cannot exclude. The scan parses each candidate, applies the filter, and passes the matches to the
+collector of the request's kind of result.
+
+The scan runs in the direction of the search. It stops early when the collector is full or the time
+is used up, and then returns the rest of the chunk.
 """
 
 from collections.abc import Callable, Iterator
@@ -18,12 +22,21 @@ from millstream_server.search.language.parser import QueryError
 from millstream_server.search.scan.bulk_counts import BulkCounts
 from millstream_server.search.scan.collectors import (
     BulkCollector,
-    Collector,
+    ColumnCollector,
     GroupCollector,
-    collector_for,
+    LineCollector,
+    kind_of,
 )
+from millstream_server.search.scan.column_scan import scan_columns
 from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.hits import Hits
+from millstream_server.search.scan.messages import (
+    SCAN_VERSION,
+    ScanFilter,
+    filter_of,
+    report_undecodable,
+    searched_times,
+    unreturned_times,
+)
 from millstream_server.search.scan.probes import Probes
 from millstream_server.search.scan.source import (
     Block,
@@ -31,7 +44,6 @@ from millstream_server.search.scan.source import (
     Selection,
     candidates_in,
 )
-from millstream_server.search.scan.time_range import searched_times, unreturned_times
 
 # The rest of a chunk is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
@@ -45,20 +57,19 @@ _LARGE_BLOCK_BYTES = 2 * 1024 * 1024
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
 _TIED_HITS_MIN = 8
 _BULK_LINES = 256
-SCAN_VERSION = 1
 
 
 def scan(
-    source: RecordSource,
-    request: pb.SearchSpanRequest,
-    is_late: Callable[[], bool],
-    results: Collector | None = None,
+    source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
 ) -> pb.SearchSpanResponse:
-    """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it.
-    A source that adds to the collector itself supplies it as ``results``."""
-    check_covers(source, request)
+    """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it."""
+    _check_covers(source, request)
     try:
-        return _Scan(source, request, is_late, results).run()
+        collector = kind_of(request).new_collector(request, compiled(filter_of(request)).term)
+        if isinstance(collector, ColumnCollector):
+            return scan_columns(source, request, is_late, collector)
+        assert isinstance(collector, LineCollector)
+        return _LineScan(source, request, is_late, collector).run()
     except QueryError as error:  # The broker that accepted the query may have another version.
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
@@ -67,7 +78,7 @@ def scan(
         )
 
 
-def check_covers(source: RecordSource, request: pb.SearchSpanRequest) -> None:
+def _check_covers(source: RecordSource, request: pb.SearchSpanRequest) -> None:
     """Raise CorruptBatchError unless a source covers a chunk."""
     indexes = range(source.block_count)
     if not indexes or not (
@@ -77,47 +88,49 @@ def check_covers(source: RecordSource, request: pb.SearchSpanRequest) -> None:
         raise CorruptBatchError("the batches do not have the expected offsets")
 
 
-def report_undecodable(response: pb.SearchSpanResponse, offset: int, reason: str) -> None:
-    """Note in a response that a batch can never be searched."""
-    response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
-    response.message = f"the batch at offset {offset} cannot be decoded: {reason}"
-
-
-class _Scan:
+class _LineScan:
     def __init__(
         self,
         source: RecordSource,
         request: pb.SearchSpanRequest,
         is_late: Callable[[], bool],
-        results: Collector | None,
+        collector: LineCollector,
     ) -> None:
         self._source = source
         self._request = request
         self._topic = request.topic
         self._offsets = range(request.start_offset, request.end_offset)
         self._is_late = is_late
-        self._query, self._prefilter = compiled(request.query)
-        if request.samples:
-            from millstream_server.search.scan.samples import narrowed
-
-            self._query = narrowed(request.query, request.samples)
+        self._filter = filter_of(request)
+        self._prefilter = compiled(self._filter).prefilter
         self._backwards = request.newest_first
-        self._results = results or collector_for(request, self._query)
-        self._counts = self._results if isinstance(self._results, GroupCollector) else None
+        self._collector = collector
+        self._counts = collector if isinstance(collector, GroupCollector) else None
+        self._reports_deep_lines = not kind_of(request).is_for_erasure
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
         self._has_matches = False
         self._times_ms = unreturned_times(request)
         self._probes = Probes(request, searched_times(request))
 
     def run(self) -> pb.SearchSpanResponse:
-        request, response, source = self._request, self._response, self._source
+        response = self._response
+        source = self._source
+        collector = self._collector
         response.searched_bytes = source.size_bytes(range(source.block_count))
-        selection = Selection(self._offsets, self._times_ms, request.query, self._backwards)
-        if (counts := self._counts) is not None:
-            selection = selection._replace(counting=request.count, borders=counts.borders)
-        blocks, bulk = source.blocks(selection), None
-        if counts is not None and (self._query or counts.needs_lines):
-            bulk = BulkCounts(request, self._times_ms, counts, self._probes)
+        selection = Selection(
+            self._offsets,
+            self._times_ms,
+            self._filter,
+            self._backwards,
+            stream_sink=collector.stream_sink,
+        )
+        counts = self._counts
+        if counts is not None:
+            selection = selection._replace(counting=counts.counting, borders=counts.borders)
+        blocks = source.blocks(selection)
+        bulk = None
+        if counts is not None and (counts.term or counts.needs_lines):
+            bulk = BulkCounts(selection, counts, self._probes)
             blocks = bulk.blocks(blocks, self._is_late)
         for index, decode in blocks:
             stop = None
@@ -129,7 +142,7 @@ class _Scan:
                 offset = source.offsets(range(index, index + 1)).start
                 report_undecodable(response, offset, str(error))
             if stop is None and (
-                self._results.is_full or self._has_first_hits(index) or self._is_late()
+                collector.is_full or self._has_first_hits(index) or self._is_late()
             ):
                 offsets = source.offsets(range(index, index + 1))
                 stop = offsets.start if self._backwards else offsets.stop
@@ -141,8 +154,8 @@ class _Scan:
         rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
         response.has_matches = self._has_matches
-        self._results.write(response)
-        if self._backwards and request.sort_by_nanos and not request.HasField("entries"):
+        collector.write(response)
+        if self._backwards and collector.sorts_by_record_nanos:
             self._tighten_bounds()
         self._probes.finish(source, response.probes)
         return response
@@ -152,15 +165,15 @@ class _Scan:
         many partitions would otherwise collect all the hits that it needs in each of them."""
         return (
             self._request.needs_few_hits
-            and isinstance(self._results, Hits)
-            and not self._results.is_empty
+            and self._collector.has_hits
             and self._source.size_bytes(range(index, index + 1)) >= _LARGE_BLOCK_BYTES
         )
 
     def _tighten_bounds(self) -> None:
         """Report if the rest of the chunk has no finer times in the millisecond of the hits. The
         newest lines of a file with a single timestamp would otherwise need all lines as hits."""
-        response, after = self._response, self._request.after
+        response = self._response
+        after = self._request.after
         times_ms = response.hit_times_ms
         if len(times_ms) < _TIED_HITS_MIN or times_ms[0] != times_ms[-1] or response.hits[0].nanos:
             return
@@ -173,14 +186,19 @@ class _Scan:
             self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
         ):
             offsets = range(tied[0].start_offset, tied[-1].end_offset)
-            needles = f'{digits_of(time_ms)} OR "{STREAM_HEADER}"'
+            may_have_nanos = ScanFilter(f'{digits_of(time_ms)} OR "{STREAM_HEADER}"')
             selection = Selection(
-                offsets, range(time_ms, time_ms + 1), needles, True, needs_nanos=True
+                offsets,
+                range(time_ms, time_ms + 1),
+                may_have_nanos,
+                backwards=True,
+                needs_nanos=True,
             )
             try:
                 for sort_ms, _, _, _, fields in candidates_in(self._source.blocks(selection)):
+                    _, _, _, value, headers = fields
                     if self._is_late() or (
-                        sort_ms == time_ms and record_nanos(fields[3], fields[4], time_ms)
+                        sort_ms == time_ms and record_nanos(value, headers, time_ms)
                     ):
                         return
             except ValueError:  # The scan of this batch will report the error.
@@ -191,43 +209,48 @@ class _Scan:
     def _scan_block(self, block: Block) -> int | None:
         """Scan a block. If the scan must stop within it, return the offset at which the scanned
         part borders on the rest."""
-        query, results, probes = self._query, self._results, self._probes
-        topic, backwards = self._topic, self._backwards
-        needs_lines = query is not None or results.needs_lines
-        since_ms, until_ms = self._times_ms.start, self._times_ms.stop
+        collector = self._collector
+        term = collector.term
+        probes = self._probes
+        topic = self._topic
+        needs_lines = term is not None or collector.needs_lines
+        since_ms = self._times_ms.start
+        until_ms = self._times_ms.stop
         excludes = self._prefilter.excludes
         examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
-        trusts_columns = block.is_decided and not isinstance(results, Hits)
-        if trusts_columns and not probes.pending and isinstance(results, BulkCollector):
-            return self._add_in_bulk(block, results)
+        trusts_columns = block.is_decided and not collector.returns_hits
+        if trusts_columns and not probes.pending and isinstance(collector, BulkCollector):
+            return self._add_in_bulk(block, collector)
         for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
             if not since_ms <= sort_ms < until_ms:
                 continue
-            if trusts_columns and query is not None and not probes.pending:
-                query, needs_lines = None, results.needs_lines
+            if trusts_columns and term is not None and not probes.pending:
+                term = None
+                needs_lines = collector.needs_lines
             line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
-            if line is not None and line.is_too_deep and not self._request.for_erasure:
+            if line is not None and line.is_too_deep and self._reports_deep_lines:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
                 self._response.message = (
                     f"the line at offset {offset} was searched as plain text, because it is nested "
                     f"more than {DEPTH_MAX:,} levels deep"
                 )
-            if query is None or (line is not None and query.matches(line)):
-                results.add(sort_ms, time_ms, offset, epoch, fields, line)
+            if term is None or (line is not None and term.matches(line)):
+                collector.add(sort_ms, time_ms, offset, epoch, fields, line)
                 self._has_matches = True
                 if probes.pending and line is not None:
                     probes.try_on(line)
-            if results.is_full or (examined >= examined_min and self._is_late()):
-                return offset if backwards else offset + 1
+            if collector.is_full or (examined >= examined_min and self._is_late()):
+                return offset if self._backwards else offset + 1
         return None
 
-    def _add_in_bulk(self, block: Block, results: BulkCollector) -> int | None:
+    def _add_in_bulk(self, block: Block, collector: BulkCollector) -> int | None:
         """Like ``_scan_block``, for a block whose candidates are all hits."""
         while hits := list(islice(block.candidates, _BULK_LINES)):
-            results.add_all(hits)
+            collector.add_all(hits)
             self._has_matches = True
-            if results.is_full or self._is_late():
-                return hits[-1][2] + (not self._backwards)
+            if collector.is_full or self._is_late():
+                _, _, offset, _, _ = hits[-1]
+                return offset if self._backwards else offset + 1
         return None
 
     def _count_others(self, block: Block, stop: int | None) -> None:
@@ -242,17 +265,21 @@ class _Scan:
     def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
         """Yield the part of the chunk that is beyond the offset ``stop``, which lies in or next to
         the block ``index``."""
-        request, source = self._request, self._source
+        request = self._request
+        source = self._source
         if self._backwards:
-            start, end, indexes = request.start_offset, stop, range(index + 1)
+            start = request.start_offset
+            end = stop
+            indexes = range(index + 1)
         else:
-            start, end, indexes = stop, request.end_offset, range(index, source.block_count)
+            start = stop
+            end = request.end_offset
+            indexes = range(index, source.block_count)
         if start >= end:
             return
         current = source.offsets(range(index, index + 1))
         if current.stop <= start or end <= current.start:
             indexes = indexes[:-1] if self._backwards else indexes[1:]
-        has_bounds = not request.HasField("count")
         scanned = max(1, request.end_offset - request.start_offset - (end - start))
         count = min(len(indexes), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
         borders = [len(indexes) * part // count for part in range(count + 1)]
@@ -263,11 +290,12 @@ class _Scan:
             borders = [len(indexes) - border for border in near[::-1]] if self._backwards else near
         for low, high in pairwise(borders):
             piece = indexes[low:high]
-            covered, bound_ms = source.offsets(piece), None
+            covered = source.offsets(piece)
             offsets = range(max(start, covered.start), min(end, covered.stop))
             if not offsets:
                 continue
-            if has_bounds:
+            bound_ms = None
+            if self._collector.returns_hits:
                 bound_ms = source.bound_ms(
                     piece, offsets, backwards=self._backwards, is_late=self._is_late
                 )

@@ -4,16 +4,26 @@ A source decodes records, and skips those that it can exclude cheaply. The scan 
 others are hits, so the results do not depend on the source.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.search.scan.counts import FineBorders, Groups
+from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
+from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.storage.batches.kafka_records import Fields
+
+if TYPE_CHECKING:
+    from millstream_server.sealing.columns.streams.counts import StreamCount
+    from millstream_server.search.scan.column_block import ColumnBlock
 
 #: The timestamp by which a record sorts, its own timestamp, its offset, its leader epoch, and its
 #: content. The deltas in ``Fields`` have no meaning here.
 Candidate = tuple[int, int, int, int, Fields]
+#: Takes streams, and records whose streams are unknown. Returns False, and takes nothing, if they
+#: are too many.
+StreamSink = Callable[[Iterable["StreamCount"], Iterable[Fields]], bool]
+#: Is called with the first offset of a block that no replica can decode, and with the reason.
+OnUndecodable = Callable[[int, str], None]
 
 
 class UnreadableError(Exception):
@@ -26,7 +36,7 @@ class Selection(NamedTuple):
 
     offsets: range
     times_ms: range
-    query: str
+    filter: ScanFilter
     backwards: bool
     #: If set, the source may count hits instead of yielding them.
     counting: SearchCounting | None = None
@@ -34,6 +44,8 @@ class Selection(NamedTuple):
     needs_nanos: bool = False
     #: Applies to the buckets of ``counting``.
     borders: FineBorders | None = None
+    #: If set, the source may pass the streams of records to it instead of yielding the records.
+    stream_sink: StreamSink | None = None
 
 
 class Block(NamedTuple):
@@ -44,7 +56,7 @@ class Block(NamedTuple):
     #: may raise ValueError.
     candidates: Iterator[Candidate]
     #: Counts the hits that are not candidates, among the offsets that the scan has reached.
-    count_others: Callable[[range], Groups] | None = None
+    count_others: Callable[[range], GroupCounts] | None = None
     #: The columns show that all candidates are in the time range, and match the query.
     is_decided: bool = False
 
@@ -68,6 +80,12 @@ class RecordSource(Protocol):
     def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
         """Yield the index and the decoder of each block that may have hits, in the direction of the
         scan. A scan can stop only at such a block, so leave slow work to the decoder."""
+
+    def column_blocks(
+        self, selection: Selection, topic: str, names: Sequence[str], on_undecodable: OnUndecodable
+    ) -> Iterator[tuple[int, "ColumnBlock"]]:
+        """Yield the records at the selected offsets and times with columns for the named fields,
+        the last records first. The index is that of the block with the last of these records."""
 
     def bound_ms(
         self, indexes: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]

@@ -87,8 +87,7 @@ class StandingQueries:
             until_ms=line.time_ms + 1,
             hits_max=1,
             bytes_max=1,
-            text=True,
-            interpret=True,
+            hits=pb.HitOptions(text=True, interpret=True),
             is_urgent=True,
         )
         place = PartitionRange(line.topic, line.topic_id, line.partition)

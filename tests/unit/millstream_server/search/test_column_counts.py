@@ -19,11 +19,11 @@ from millstream_server.sealing.columns.summaries import (
     summarize_values,
 )
 from millstream_server.search.language.parser import parse_query
+from millstream_server.search.results.counts.collector import CountCollector
 from millstream_server.search.scan import bulk_counts
 from millstream_server.search.scan import scan as scan_module
 from millstream_server.search.scan.batch_source import BatchSource
-from millstream_server.search.scan.column_counts import count_rows, count_summaries
-from millstream_server.search.scan.counts import Counts
+from millstream_server.search.scan.counting.columns import count_rows, count_summaries
 from millstream_server.search.scan.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.odd_lines import FIELDS, odd_lines, odd_query
@@ -47,13 +47,14 @@ def groups_in(response):
                 row.bucket_start_ms if row.HasField("bucket_start_ms") else None,
                 (*row.values,),
             ): row.count
-            for row in response.counts
+            for row in response.counts.groups
         }
     )
 
 
 def counted_singly(rows, query, count, times_ms=ALL_TIMES):
-    counts, response = Counts(pb.SearchSpanRequest(count=count)), pb.SearchSpanResponse()
+    counts = CountCollector(pb.SearchSpanRequest(counts={"counting": count}), None)
+    response = pb.SearchSpanResponse()
     for time_ms, line in rows:
         if time_ms in times_ms and (query is None or query.matches(line)):
             counts.add(time_ms, time_ms, 0, 0, None, line)
@@ -155,12 +156,12 @@ def test_a_scan_that_counts_in_bulk_can_stop_anywhere(seed, monkeypatch):
     batches = [random.choice(FORMATS)(records[low:high]) for low, high in pairwise(cuts)]
     request = pb.SearchSpanRequest(
         query=random.choice(("", "level>=error", odd_query(random, FIELDS[:3]))),
-        count=random_count(random, FIELDS[:4]),
+        counts={"counting": random_count(random, FIELDS[:4])},
         since_ms=NOW_MS + 10,
         until_ms=NOW_MS + 90,
         newest_first=random.random() < 0.5,
-        hits_max=random.choice((3, 999)),
     )
+    request.counts.groups_max = random.choice((3, 999))
     found, chunks, lateness = Counter(), [(0, 80)], random.choice((0, 0.1))
     while chunks:
         request.start_offset, request.end_offset = chunks.pop()
@@ -170,14 +171,16 @@ def test_a_scan_that_counts_in_bulk_can_stop_anywhere(seed, monkeypatch):
         found += groups_in(response)
         chunks += [(rest.start_offset, rest.end_offset) for rest in response.remaining]
     rows, within = zip(times_ms, parsed(lines), strict=True), range(NOW_MS + 10, NOW_MS + 90)
-    assert found == counted_singly(rows, parse_query(request.query), request.count, within)
+    assert found == counted_singly(
+        rows, parse_query(request.query), request.counts.counting, within
+    )
 
 
 def count_in(values, field, **options):
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     data = framed(*(stored_batch(records[at : at + 10]) for at in range(0, len(values), 10)))
-    count = SearchCounting(fields=[field])
-    request = pb.SearchSpanRequest(end_offset=len(values), count=count, hits_max=99, **options)
+    counts = {"counting": SearchCounting(fields=[field]), "groups_max": 99}
+    request = pb.SearchSpanRequest(end_offset=len(values), counts=counts, **options)
     return scan(BatchSource(data), request, bool)
 
 
@@ -191,9 +194,11 @@ def test_a_count_of_small_unsealed_batches_parses_few_lines(monkeypatch):
 
 def test_a_count_in_bulk_notices_a_field_that_only_one_line_has():
     values = [*SHOP * 99, b'{"n":1}', *SHOP * 99]
-    assert count_in(values, "n", probes=["n=*"], probe_hits_only=True).probes.matched == ["n=*"]
+    assert count_in(values, "n", probes={"queries": ["n=*"], "hits_only": True}).probes.matched == [
+        "n=*"
+    ]
 
 
 def test_a_count_in_bulk_stops_when_it_has_too_many_groups():
     response = count_in([b'{"n":%d}' % number for number in range(9000)], "n")
-    assert len(response.counts) == response.remaining[0].start_offset < 3000
+    assert len(response.counts.groups) == response.remaining[0].start_offset < 3000

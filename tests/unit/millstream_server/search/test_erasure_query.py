@@ -47,14 +47,14 @@ async def test_a_scan_separates_the_matches_from_the_further_records(stored, bat
         further = []
         for offset in range(len(RECORDS)):
             request = pb.SearchSpanRequest(
-                query=erasure_plan('"jdoeville"', anywhere=anywhere),
+                erasure={"query": '"jdoeville"', "anywhere": anywhere},
                 start_offset=offset,
                 end_offset=offset + 1,
-                for_erasure=True,
+                erasure_matches={},
             )
             response = await log.search_chunk(None, request)
-            matched += offsets_of(response.matched)
-            further += offsets_of(response.further)
+            matched += offsets_of(response.erasure_matches.matched)
+            further += offsets_of(response.erasure_matches.further)
         assert matched == [*range(count)]
         assert further == [*range(count, len(RECORDS) - 1)]
 

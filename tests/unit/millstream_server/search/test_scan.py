@@ -153,17 +153,21 @@ def test_kafka_records_keep_their_timestamps_whatever_the_size_of_their_numbers(
 
 def test_counts_are_grouped_by_field_and_time_bucket():
     log = StoredLog(Random(1))
-    response = log.scan(count={"fields": ["key"], "interval_ms": 20, "origin_ms": NOW_MS + 5})
+    counting = {"fields": ["key"], "interval_ms": 20, "origin_ms": NOW_MS + 5}
+    response = log.scan(counts={"counting": counting, "groups_max": 1 << 30})
     expected = Counter(
         (NOW_MS + 5 + (one[1] - NOW_MS - 5) // 20 * 20, "".join(field_of(one, "key")))
         for one in log.records
     )
-    assert {(one.bucket_start_ms, *one.values): one.count for one in response.counts} == expected
+    assert {
+        (one.bucket_start_ms, *one.values): one.count for one in response.counts.groups
+    } == expected
     assert not response.hits
 
 
 def test_levels_are_counted_under_their_usual_names():
-    counts = StoredLog(Random(1)).scan(query="level=*", count={"fields": ["level"]}).counts
+    asked = {"counting": {"fields": ["level"]}, "groups_max": 1 << 30}
+    counts = StoredLog(Random(1)).scan(query="level=*", counts=asked).counts.groups
     known = {"DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"}
     assert {one.values[0] for one in counts} == {*known, "AUDIT", "Fehler", "Level 42"}
 
@@ -240,6 +244,6 @@ def test_a_line_that_is_nested_too_deeply_to_parse_is_reported():
 def test_a_hit_that_is_too_large_with_its_fields_is_returned_without_them():
     value = b'{"message": "%s"}' % (b"x" * (8 << 20))
     data = framed(stored_batch([(0, NOW_MS, None, value, [])]))
-    request = pb.SearchSpanRequest(end_offset=1, interpret=True, **ALL)
+    request = pb.SearchSpanRequest(end_offset=1, hits={"interpret": True}, **ALL)
     (hit,) = scan(BatchSource(data), request, is_late=bool).hits
     assert (hit.record.value == value, hit.HasField("line")) == (True, False)

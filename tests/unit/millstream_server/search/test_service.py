@@ -22,7 +22,7 @@ from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.server_call import ServerCall
-from millstream_server.search.old_leaders import interpret_hits
+from millstream_server.search.older_versions.leaders_0_3 import interpret_hits
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config
@@ -89,7 +89,7 @@ def workers():
     found = []
     for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         with suppress(OSError):  # It has just exited.
-            if "queries.worker" in Path(f"/proc/{child}/cmdline").read_text():
+            if "search.worker" in Path(f"/proc/{child}/cmdline").read_text():
                 found.append(int(child))
     return found
 
@@ -525,7 +525,7 @@ async def test_hits_from_an_old_leader_get_the_same_fields_as_other_hits(node, t
     interpreted, _ = await search(node, interpret=True, text=text)
     bare, _ = await search(node, text=text)
     assert not any(hit.HasField("line") for hit in bare)
-    await interpret_hits(bare)
+    list(interpret_hits(bare))
     assert bare == interpreted
     counted = [response async for response in call(node, count={"fields": ["level"]})]
     counts = {group.values[0]: group.count for response in counted for group in response.counts}

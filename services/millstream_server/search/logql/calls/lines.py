@@ -4,24 +4,20 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import NamedTuple
 
-from msgspec import msgpack
-
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import failures_in, search
-from millstream_server.search.logql.lines.entry import Entry
-from millstream_server.search.logql.lines.times import Times
 from millstream_server.search.logql.syntax.tree import LogQuery
+from millstream_server.search.results.log_entries import LogEntry, LogEntryRange, decode_entry
 
 _RESULT_MIB_MAX = 32
-_decode_entry = msgpack.Decoder(Entry).decode
 
 
 class Lines(NamedTuple):
     """Entries, and the reasons why others may be missing."""
 
-    entries: list[Entry]
+    entries: list[LogEntry]
     warnings: list[str]
 
 
@@ -39,7 +35,7 @@ async def query_lines(
         return Lines([], [])
     # One more line shows whether the limit separates lines with the same time.
     options = search_pb.SearchRequest(limit=limit + 1, newest_first=backward)
-    times = Times(start_ns, end_ns, options.limit, backward=backward)
+    times = LogEntryRange(start_ns, end_ns, options.limit, backward=backward)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         (entries, warnings), _ = await _stored_lines(responses)
     if len(entries) > limit and entries.pop().time_ns == entries[-1].time_ns:
@@ -56,7 +52,7 @@ async def follow_lines(
     """Yield the newest stored lines, oldest first, and then the lines that arrive. A result may be
     empty. Raises ServiceError."""
     options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
-    times = Times(start_ns, None, limit, backward=True)
+    times = LogEntryRange(start_ns, None, limit, backward=True)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         stored, response = await _stored_lines(responses)
         yield Lines(stored.entries[::-1], stored.warnings)
@@ -70,7 +66,7 @@ async def _stored_lines(
     responses: AsyncGenerator[search_pb.SearchResponse, None],
 ) -> tuple[Lines, search_pb.SearchResponse | None]:
     """Return the stored lines, and the first response about new lines if the search follows."""
-    entries: list[Entry] = []
+    entries: list[LogEntry] = []
     progress, size_bytes = search_pb.SearchProgress(), 0
     async for response in responses:
         if response.progress.following:
@@ -87,5 +83,5 @@ async def _stored_lines(
     return Lines(entries, failures_in(progress)), None
 
 
-def _entries_in(response: search_pb.SearchResponse) -> list[Entry]:
-    return [_decode_entry(hit.record.value) for hit in response.hits]
+def _entries_in(response: search_pb.SearchResponse) -> list[LogEntry]:
+    return [decode_entry(hit.record.value) for hit in response.hits]

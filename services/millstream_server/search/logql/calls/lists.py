@@ -12,11 +12,12 @@ from typing import TypeVar
 
 import msgspec
 
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import aggregate
-from millstream_server.search.logql.streams.listing import Listing, ListTotals
 from millstream_server.search.logql.syntax.tree import LogQuery
+from millstream_server.search.results.streams.merge import StreamTotals
 
 T = TypeVar("T")
 _ITEMS_PER_STEP = 1000
@@ -35,7 +36,8 @@ async def label_names(
     context: QueryContext, selector: LogQuery | None, times_ns: range
 ) -> tuple[list[str], list[str]]:
     """Return the sorted label names of the selected streams, or of all streams."""
-    totals, warnings = await _listed(context, Listing("label names"), [selector], times_ns)
+    listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_NAME)
+    totals, warnings = await _listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings
 
 
@@ -43,7 +45,8 @@ async def label_values(
     context: QueryContext, name: str, selector: LogQuery | None, times_ns: range
 ) -> tuple[list[str], list[str]]:
     """Return the sorted values of a label in the selected streams, or in all streams."""
-    totals, warnings = await _listed(context, Listing("label values", name), [selector], times_ns)
+    listing = pb.StreamListing(item=pb.STREAM_ITEM_LABEL_VALUE, label=name)
+    totals, warnings = await _listed(context, listing, [selector], times_ns)
     return await _sorted(totals.items, str), warnings
 
 
@@ -51,7 +54,8 @@ async def series(
     context: QueryContext, selectors: Collection[LogQuery], times_ns: range
 ) -> tuple[list[dict[str, str]], list[str]]:
     """Return the labels of each stream that any selector matches, or of all streams."""
-    totals, warnings = await _listed(context, Listing("series"), selectors or [None], times_ns)
+    listing = pb.StreamListing(item=pb.STREAM_ITEM_SERIES)
+    totals, warnings = await _listed(context, listing, selectors or [None], times_ns)
     return await _sorted(totals.items, msgspec.json.Decoder(dict[str, str]).decode), warnings
 
 
@@ -59,14 +63,19 @@ async def index_stats(
     context: QueryContext, selector: LogQuery, times_ns: range
 ) -> tuple[IndexStats, list[str]]:
     """Count the selected streams, their lines, and the bytes of those lines."""
-    totals, warnings = await _listed(context, Listing("streams"), [selector], times_ns)
+    listing = pb.StreamListing(item=pb.STREAM_ITEM_HASH)
+    totals, warnings = await _listed(context, listing, [selector], times_ns)
     return IndexStats(len(totals.items), totals.chunks, totals.size_bytes, totals.lines), warnings
 
 
 async def _listed(
-    context: QueryContext, listing: Listing, selectors: Iterable[LogQuery | None], times_ns: range
-) -> tuple[ListTotals, list[str]]:
-    totals, warnings = ListTotals(listing), []
+    context: QueryContext,
+    listing: pb.StreamListing,
+    selectors: Iterable[LogQuery | None],
+    times_ns: range,
+) -> tuple[StreamTotals, list[str]]:
+    totals = StreamTotals(listing)
+    warnings = []
     times_ms = range(times_ns.start // NANOS_PER_MS, -(-times_ns.stop // NANOS_PER_MS))
     for selector in dict.fromkeys(selectors):
         warnings += await aggregate(context, selector or LogQuery(()), times_ms, totals)
@@ -75,7 +84,9 @@ async def _listed(
 
 async def _sorted(items: Iterable[str], decode: Callable[[str], T]) -> list[T]:
     """Sort and decode items in short steps of the event loop."""
-    unsorted, runs, result = iter(items), [], list[T]()
+    unsorted = iter(items)
+    runs = []
+    result: list[T] = []
     while run := sorted(islice(unsorted, _ITEMS_PER_STEP)):
         runs.append(run)
         await asyncio.sleep(0)

@@ -5,9 +5,9 @@ import asyncio
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.searching import aggregate
-from millstream_server.search.logql.samples.series import Matrix
-from millstream_server.search.logql.samples.totals import SampleTotals
+from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.tree import Grouping, RangeAggregation
+from millstream_server.search.results.samples.merge import SampleTotals
 
 _LISTED_FAILURES_MAX = 3
 

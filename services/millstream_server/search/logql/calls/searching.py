@@ -7,21 +7,20 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.logs.line.streams import TOPIC
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
-from millstream_server.search.aggregation import Aggregation
-from millstream_server.search.language.plans import PLAN_PREFIX
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import LogQuery
+from millstream_server.search.results.aggregation import Aggregation
 
 _FAILURES_MAX = 10
 _OLD_LEADER = "its leader may need an upgrade to run this LogQL: "
 
 
-def plan_of(query: LogQuery) -> str:
-    """Return the query for scans. It lacks the matchers that the choice of topics satisfies."""
+def scan_filter_of(query: LogQuery) -> str:
+    """Return the LogQL for scans. It lacks the matchers that the choice of topics satisfies."""
     matchers = tuple(matcher for matcher in query.matchers if matcher.name != TOPIC)
-    return PLAN_PREFIX + format_query(LogQuery(matchers, query.stages))
+    return format_query(LogQuery(matchers, query.stages))
 
 
 def topic_selection(context: QueryContext, query: LogQuery) -> tuple[str, Callable[[str], bool]]:
@@ -43,9 +42,11 @@ def search(
 ) -> AsyncGenerator[pb.SearchResponse, None]:
     """Yield the responses of a search over the selected topics. Raises ServiceError."""
     pattern, accepts_topic = topic_selection(context, query)
-    request = pb.SearchRequest(topics=[pattern], query=plan_of(query))
+    request = pb.SearchRequest(topics=[pattern])
     request.MergeFrom(options)
-    return context.searches.run_plan(request, context.caller, aggregation, times_ms, accepts_topic)
+    return context.searches.run_logql(
+        scan_filter_of(query), request, context.caller, aggregation, times_ms, accepts_topic
+    )
 
 
 async def aggregate(
@@ -55,7 +56,8 @@ async def aggregate(
     ServiceError."""
     if not times_ms:
         return []
-    progress, options = pb.SearchProgress(), pb.SearchRequest(count=pb.SearchCounting())
+    progress = pb.SearchProgress()
+    options = pb.SearchRequest(count=pb.SearchCounting())
     responses = search(context, query, (times_ms.start, times_ms.stop), aggregation, options)
     async with aclosing(responses):
         async for response in responses:

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Generator
 from itertools import filterfalse
 
-from millstream_server.search.logql.samples.series import Labels, Matrix
+from millstream_server.search.logql.series import Labels, Matrix
 from millstream_server.search.logql.syntax.tree import Grouping, VectorAggregation
 
 #: Returns a matrix. Meanwhile it yields the number of samples that it has just processed, so that

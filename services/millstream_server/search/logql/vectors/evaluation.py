@@ -7,7 +7,7 @@ from functools import partial
 from millstream_server.search.logql.calls.context import QueryContext
 from millstream_server.search.logql.calls.samples import range_samples
 from millstream_server.search.logql.errors import LogQLError
-from millstream_server.search.logql.samples.series import Matrix
+from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.tree import (
     BinaryOperation,
     Grouping,

@@ -9,7 +9,7 @@ import operator
 from collections.abc import Callable
 
 from millstream_server.search.logql.errors import LogQLError
-from millstream_server.search.logql.samples.series import Labels, Matrix
+from millstream_server.search.logql.series import Labels, Matrix
 from millstream_server.search.logql.syntax.tree import BinaryOperation
 from millstream_server.search.logql.vectors.aggregations import Calculation, group_of
 

@@ -12,13 +12,13 @@ from millstream_server.sealing.columns.summaries import CountSummaries
 from millstream_server.sealing.columns.table import FieldTable
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import Numbers
-from millstream_server.search.scan.column_counts import (
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.counting.columns import (
     at_borders,
     count_rows,
     count_summaries,
 )
-from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.counts import Groups
+from millstream_server.search.scan.counting.counter import GroupCounts
 from millstream_server.search.scan.sealed.rows import is_in_offsets, is_in_times, within
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.source import Selection
@@ -31,12 +31,12 @@ _LABELS_MAX = 10_000
 _MEASURED_VALUES_MAX = 500_000
 
 #: The last of some row groups, and their counts. None: the lines of this row group are needed.
-Step = tuple[int, Groups | None]
+Step = tuple[int, GroupCounts | None]
 
 
 def fields_of(selection: Selection) -> set[str]:
     """Return the fields that a selection filters or counts by."""
-    term = compiled(selection.query)[0]
+    term = compiled(selection.filter).term
     names = {condition.field.name for condition in term.conditions()} if term else set()
     return names.union(() if selection.counting is None else selection.counting.fields)
 
@@ -64,7 +64,7 @@ def bucket_times(
     return None if nanos is None else sort_ms - (nanos <= borders.nanos)
 
 
-def fits(counts: Groups, count: SearchCounting) -> bool:
+def fits(counts: GroupCounts, count: SearchCounting) -> bool:
     """True if the counts are few enough for one step of a scan."""
     inputs = len(plan_for(*count.statistics).inputs)
     if inputs and inputs * counts.total() > _MEASURED_VALUES_MAX:
@@ -72,7 +72,7 @@ def fits(counts: Groups, count: SearchCounting) -> bool:
     return len(counts) * max(1, len(count.fields) + inputs) <= _LABELS_MAX
 
 
-class GroupCounter:
+class RowGroupCounter:
     """Counts for one scan."""
 
     def __init__(self, segment: SearchedSegment, selection: Selection) -> None:
@@ -80,7 +80,7 @@ class GroupCounter:
         self._segment = segment
         self._selection = selection
         self._count = selection.counting
-        self._term = compiled(selection.query)[0]
+        self._term = compiled(selection.filter).term
         # If some row groups have lines that must be parsed, the next ones probably do too.
         self._columns_suffice = True
 
@@ -104,7 +104,7 @@ class GroupCounter:
             else:
                 yield from self._by_summaries(summaries, run)
 
-    def _summarized(self, summaries: CountSummaries, groups: list[int]) -> tuple[Groups, Mask]:
+    def _summarized(self, summaries: CountSummaries, groups: list[int]) -> tuple[GroupCounts, Mask]:
         stored, selection = self._segment.groups, self._selection
         wanted = np.zeros(len(stored), bool)
         wanted[groups] = [is_in_offsets(stored[group], selection.offsets) for group in groups]
@@ -129,7 +129,7 @@ class GroupCounter:
                 self._columns_suffice = False
                 yield from ((group, None) for group in run)
 
-    def _from_columns(self, run: list[int]) -> Groups | None:
+    def _from_columns(self, run: list[int]) -> GroupCounts | None:
         segment, offsets, times_ms = (
             self._segment,
             self._selection.offsets,

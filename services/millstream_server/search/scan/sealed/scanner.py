@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
-from functools import partial
 from itertools import pairwise
 from typing import Any
 
@@ -14,14 +13,17 @@ from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.format.cached import CachedFile, CachedRanges, NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader, Undecodable
 from millstream_server.sealing.parquet.reader import ReadCache, Recent, SealedFile
-from millstream_server.search.scan.scan import SCAN_VERSION, report_undecodable, scan
+from millstream_server.search.scan.messages import (
+    SCAN_VERSION,
+    filter_of,
+    report_undecodable,
+    unreturned_times,
+)
+from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment
-from millstream_server.search.scan.sealed.shared_groups import sealed_steps
 from millstream_server.search.scan.sealed.source import SealedSource
-from millstream_server.search.scan.shared.shared_scan import shared_scan
 from millstream_server.search.scan.source import UnreadableError
-from millstream_server.search.scan.time_range import unreturned_times
 from millstream_server.storage.model.errors import NewerFormatError
 
 _ROW_CACHE_BYTES = 64 << 20
@@ -70,10 +72,10 @@ class SealedScanner:
         """Return the Parquet file and the search index."""
         if task.HasField("archived"):
             source = task.archived
-            return self._cached(source.parquet), self._cached(
-                source.index
-            ) if source.index else None
-        parquet, index = self._open(opened, task.sealed.parquet_path), None
+            cached_index = self._cached(source.index) if source.index else None
+            return self._cached(source.parquet), cached_index
+        parquet = self._open(opened, task.sealed.parquet_path)
+        index = None
         with suppress(OSError):
             index = self._open(opened, task.sealed.index_path)
         return parquet, index
@@ -93,19 +95,11 @@ def _scan_segment(
     if not source.block_count:
         return _no_rows(request)
     try:
-        if request.standing:
-            steps = partial(sealed_steps, segment, source.numbers)
-            return shared_scan(source, request, is_late, steps)
-        if request.streams:
-            from millstream_server.search.scan.sealed.stream_source import StreamSource
-
-            listed = StreamSource(segment, request)
-            return scan(listed, request, is_late, listed.collector)
         return scan(source, request, is_late)
     except NotCachedError as error:
         if error.missing.is_index:
             raise
-        candidates = segment.may_match(request.query, source.numbers)
+        candidates = segment.may_match(filter_of(request), source.numbers)
         if len(candidates) <= GROUPS_PER_DOWNLOAD:
             raise
     return _divided(segment, source, request, candidates[::GROUPS_PER_DOWNLOAD][1:])
@@ -136,7 +130,7 @@ def _divided(
 
 
 def _no_rows(request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
-    probes = pb.ProbeResults(excluded=request.probes)
+    probes = pb.ProbeResults(excluded=request.probes.queries)
     return pb.SearchSpanResponse(scan_version=SCAN_VERSION, probes=probes)
 
 

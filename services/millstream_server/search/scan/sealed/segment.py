@@ -46,6 +46,7 @@ from millstream_server.sealing.rows.lines import header_lists
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.index_lookup import lookup_for
+from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead
 from millstream_server.search.scan.source import UnreadableError
 
@@ -116,9 +117,9 @@ class SearchedSegment:
         """Return the columns that the file has for some fields."""
         return [column for column in self._columns if column.field in names] if names else []
 
-    def may_match(self, query: str, groups: list[int]) -> list[int]:
+    def may_match(self, wanted: ScanFilter, groups: list[int]) -> list[int]:
         """Return the row groups that neither the summaries nor the bitmaps rule out."""
-        term = compiled(query)[0]
+        term = compiled(wanted).term
         if term is None or self._index is None or not groups:
             return groups
         if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
@@ -127,7 +128,7 @@ class SearchedSegment:
             ).possible.tolist()
             groups = [group for group in groups if is_possible[group]]
         try:
-            return _lookup(query).candidates(self._index, groups)
+            return _lookup(wanted).candidates(self._index, groups)
         except UnusableIndexError as error:
             self.needs_refresh, self.index_error = True, str(error)
             return groups
@@ -220,6 +221,6 @@ class SearchedSegment:
 
 
 @lru_cache(maxsize=64)
-def _lookup(query: str) -> TextLookup:
-    term = compiled(query)[0]
+def _lookup(wanted: ScanFilter) -> TextLookup:
+    term = compiled(wanted).term
     return lookup_for(term.required() if term else ())

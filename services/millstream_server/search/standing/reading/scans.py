@@ -9,6 +9,8 @@ from msgspec.structs import astuple, replace
 from millstream.v1 import errors_pb2
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_protocol.v1.standing_scan_pb2 import StandingCounts
+from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
 from millstream_server.search.standing.reading.coverage import Chunk
 from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
 from millstream_server.search.standing.reading.reader import Reader
@@ -35,8 +37,8 @@ class Scan:
         self.chunk = chunk
         self.readers = readers
         self.kind = kind
-        # For each query, a request that has only its own probes.
-        self._probes: list[pb.SearchSpanRequest] = []
+        # The probes of each query.
+        self._probes: list[pb.ProbeRequest] = []
         for reader in readers:
             reader.coverage.expect(chunk)
 
@@ -49,10 +51,10 @@ class Scan:
         self.readers = [reader for reader in self.readers if _needs(reader, chunk)]
         if not self.readers:
             return None
-        self._probes = [pb.SearchSpanRequest(topic=place.topic) for _ in self.readers]
+        self._probes = [pb.ProbeRequest() for _ in self.readers]
         for reader, probes in zip(self.readers, self._probes, strict=True):
-            reader.diagnosis.ask(probes)
-        asking = [own for own in self._probes if own.probes]
+            reader.diagnosis.ask(place.topic, probes)
+        asking = [own for own in self._probes if own.queries]
         return pb.SearchSpanRequest(
             topic_id=place.topic_id,
             topic=place.topic,
@@ -63,10 +65,12 @@ class Scan:
             since_ms=max(chunk.times_ms.start, min(reader.since_ms for reader in self.readers)),
             until_ms=chunk.times_ms.stop,
             newest_first=True,
-            probes=sorted({probe for own in asking for probe in own.probes}),
-            probe_hits_only=all(own.probe_hits_only for own in asking),
-            probe_without_sample=all(own.probe_without_sample for own in asking),
-            standing=[reader.request for reader in self.readers],
+            probes=pb.ProbeRequest(
+                queries=sorted({probe for own in asking for probe in own.queries}),
+                hits_only=all(own.hits_only for own in asking),
+                without_sample=all(own.without_sample for own in asking),
+            ),
+            standing=StandingCounts(queries=[reader.request for reader in self.readers]),
             is_urgent=is_urgent,
         )
 
@@ -75,7 +79,7 @@ class Scan:
         an ordinary search."""
         if response.archive_failure:
             raise ServiceError(Reason.UNAVAILABLE, response.archive_failure)
-        if response.worker_us and not response.scan_version:
+        if is_old_scan(response):
             raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to evaluate alerts")
 
     def add(self, response: pb.SearchSpanResponse, now_ms: int) -> Iterator[None]:
@@ -85,13 +89,14 @@ class Scan:
         # Retention may delete stored records at any time, and then no search finds them either.
         is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
         loss = "" if is_deleted and not chunk.is_new else response.message
+        results = response.standing.results
         for index, reader in enumerate(self.readers):
-            result = response.standing[index] if response.standing else None
+            result = results[index] if results else None
             if message := (result and result.loss) or loss:
                 reader.coverage.lose(chunk.after_ms, last_ms, f"{chunk.partition.name}: {message}")
             if result is None:
                 continue
-            reader.diagnosis.take(self._probes[index], response)
+            reader.diagnosis.take(chunk.partition.place.topic, self._probes[index], response)
             for warning in result.warnings:
                 reader.warn(warning, last_ms)
             for at in range(0, len(result.tallies), _TALLIES_PER_STEP):
@@ -103,7 +108,7 @@ class Scan:
         chunk, scans = replace(self.chunk, failure=None), []
         is_backlog = self.kind != "new" or len(chunk.offsets) > _BACKLOG_RECORDS
         stopped: defaultdict[int, list[Reader]] = defaultdict(list)
-        for reader, result in zip(self.readers, response.standing, strict=False):
+        for reader, result in zip(self.readers, response.standing.results, strict=False):
             if result.is_slow:
                 reader.slow_until_ms = now_ms + _SLOW_MS
             if result.HasField("stop_offset"):

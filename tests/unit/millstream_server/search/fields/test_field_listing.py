@@ -12,13 +12,13 @@ from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_service_pb2 import SearchResponse
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.search.fields import collector as field_counts
 from millstream_server.search.fields import totals
 from millstream_server.search.fields.call import list_fields
 from millstream_server.search.fields.tallying import pruning
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
-from millstream_server.search.scan import field_counts
 from tests.fakes.disguised_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster

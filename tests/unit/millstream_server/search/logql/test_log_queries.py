@@ -148,8 +148,8 @@ async def test_matchers_and_tenants_select_topics(context_of, text, tenants, exp
     assert [entry.stream["topic"] for entry in found.entries] == expected
 
 
-async def test_a_leader_without_logql_fails_its_partition(context_of, monkeypatch):
-    monkeypatch.setattr(scan, "compiled", parse_query)
+async def test_a_leader_that_cannot_parse_the_logql_fails_its_partition(context_of, monkeypatch):
+    monkeypatch.setattr(scan, "compiled", lambda _: parse_query("("))
     entries, [warning] = await ask(context_of(UnsealedLog(batches(pushed(0)))))
     assert not entries
     assert "logs:0" in warning

@@ -11,11 +11,11 @@ import pytest
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.streams import PushedStream, derived_nanos
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.search.logql.calls.searching import plan_of
+from millstream_server.search.logql.calls.searching import scan_filter_of
 from millstream_server.search.logql.errors import LogQLError
-from millstream_server.search.logql.samples.totals import SampleTotals
 from millstream_server.search.logql.syntax.parser import parse
 from millstream_server.search.logql.syntax.tree import RangeAggregation
+from millstream_server.search.results.samples.merge import SampleTotals
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.suites import cases
@@ -55,7 +55,7 @@ async def sample(log, text, times_ns=range(START + MINUTE, START + MINUTE + 1)):
             topic="logs",
             start_offset=chunk.start_offset,
             end_offset=chunk.end_offset,
-            query=plan_of(node.query),
+            logql=scan_filter_of(node.query),
             since_ms=totals.windows.times_ms.start,
             until_ms=totals.windows.times_ms.stop,
         )

@@ -15,9 +15,8 @@ from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.streams import listing
 from millstream_server.search.logql.syntax.parser import parse_log_query
-from millstream_server.search.scan import stream_counts
+from millstream_server.search.results.streams import collector, merge
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
@@ -60,11 +59,11 @@ def times_ns(start=0, end=COUNT):
 
 
 def context_of(log):
-    async def run_plan(request, _caller, aggregation, times_ms, _accepts_topic):
+    async def run_logql(logql, _request, _caller, aggregation, times_ms, _accepts_topic):
         since, until = map(format_timestamp, times_ms)
-        yield await log.search(request.query, aggregation, count={}, since=since, until=until)
+        yield await log.search("", aggregation, logql, count={}, since=since, until=until)
 
-    return QueryContext(SimpleNamespace(run_plan=run_plan), None)
+    return QueryContext(SimpleNamespace(run_logql=run_logql), None)
 
 
 @pytest.fixture(scope="module")
@@ -88,8 +87,8 @@ async def test_lists_have_exactly_the_selected_streams(
 ) -> None:
     context = context_of(logs[tier])
     if stops_early:
-        monkeypatch.setattr(stream_counts, "_CHARACTERS_MAX", 600)
-        monkeypatch.setattr(stream_counts, "_BLOCK_LINES", 16)
+        monkeypatch.setattr(collector, "_CHARACTERS_MAX", 600)
+        monkeypatch.setattr(collector, "_BLOCK_LINES", 16)
         monkeypatch.setattr(logs[tier], "is_late", cycle([False] * 30 + [True]).__next__)
     borders = (0, COUNT) if stops_early else (201, 555)
     for text, accepts in SELECTORS.items():
@@ -132,7 +131,7 @@ async def test_a_list_of_sealed_streams_reads_no_lines(logs, monkeypatch) -> Non
 
 
 async def test_too_many_values_fail_only_the_list_that_has_them(logs, monkeypatch) -> None:
-    monkeypatch.setattr(listing, "ITEMS_MAX", 10)
+    monkeypatch.setattr(merge, "ITEMS_MAX", 10)
     context = context_of(logs["sealed"])
     with pytest.raises(ServiceError, match=r"10 label values.*narrow the selector") as raised:
         await lists.label_values(context, "pod", None, times_ns())

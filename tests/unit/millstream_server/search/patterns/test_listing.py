@@ -9,8 +9,8 @@ from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.patterns.signatures import signature_of
+from millstream_server.search.patterns.bulk_signatures import BulkSignatures
 from millstream_server.search.patterns.listing import PatternListing
-from millstream_server.search.scan.bulk_signatures import BulkSignatures
 from tests.fakes.disguised_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster

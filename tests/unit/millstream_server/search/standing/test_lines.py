@@ -6,7 +6,7 @@ import pytest
 
 from millstream.record import build_batch
 from millstream_server.runtime.text.time_formats import format_timestamp
-from millstream_server.search.scan.shared.old_lines import is_old
+from millstream_server.search.results.standing.old_lines import is_old
 from tests.fakes.standing_cluster import START_MS, outcome
 from tests.fakes.stored_batches import placed
 from tests.waiting import LIMIT_S

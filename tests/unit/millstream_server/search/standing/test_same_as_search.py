@@ -5,7 +5,8 @@ from random import Random
 import pytest
 
 from millstream_server.search.language.values import digest
-from millstream_server.search.scan.shared import query_count, shared_rows, shared_scan
+from millstream_server.search.results.standing import collector, old_lines, query_count
+from millstream_server.search.scan import batch_columns
 from millstream_server.search.standing.reading import progress
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
@@ -31,12 +32,12 @@ def use_small_limits(random, monkeypatch):
     monkeypatch.setattr(grid, "_WINDOW_BUCKETS", random.choice((4, 64)))
     monkeypatch.setattr(grid, "_LOOKBACK_BUCKETS", 4)
     monkeypatch.setattr(progress, "_FUTURE_MS", random.choice((10_000, 300_000)))
-    monkeypatch.setattr(shared_rows, "_ROWS_MAX", random.choice((11, 1000)))
-    monkeypatch.setattr(shared_scan, "_RESPONSE_BYTES", random.choice((300, 1 << 20)))
+    monkeypatch.setattr(batch_columns, "_ROWS_MAX", random.choice((11, 1000)))
+    monkeypatch.setattr(collector, "_RESPONSE_BYTES", random.choice((300, 1 << 20)))
     monkeypatch.setattr(query_count, "_LABELS_MAX", random.choice((24, 4000)))
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda *_: random.random() < 0.03)
     # The samples of the log formats have fixed dates, which a search ignores.
-    monkeypatch.setattr(shared_rows, "is_old", lambda *_: False)
+    monkeypatch.setattr(old_lines, "is_old", lambda *_: False)
 
 
 def random_rule(random, records):

@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from millstream_server.search.scan.shared import shared_rows, shared_scan
-from millstream_server.search.scan.shared.query_count import QueryCount
+from millstream_server.search.results.standing import collector
+from millstream_server.search.results.standing.query_count import QueryCount
+from millstream_server.search.scan import batch_columns, column_block
 from millstream_server.search.standing.reading import progress, scans
 from millstream_server.search.standing.windows.grid import Grid, bucket_of
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -17,8 +18,8 @@ DAY_MS = 86_400_000
 
 @pytest.fixture(autouse=True)
 def _only_the_query_slow_is_slow(monkeypatch):
-    monkeypatch.setattr(QueryCount, "_is_late", lambda count, *_: count.query == "slow")
-    monkeypatch.setattr(shared_scan, "_STEP_S", 1e9)
+    monkeypatch.setattr(QueryCount, "_is_late", lambda count, *_: count.filter.text == "slow")
+    monkeypatch.setattr(collector, "_STEP_S", 1e9)
 
 
 async def test_each_record_is_scanned_once_for_all_queries_even_after_an_election(leaders):
@@ -31,13 +32,14 @@ async def test_each_record_is_scanned_once_for_all_queries_even_after_an_electio
         await leaders.tick()
     await leaders.tick()
     scanned = [
-        (each.start_offset, each.end_offset, len(each.standing)) for each in leaders.requests
+        (each.start_offset, each.end_offset, len(each.standing.queries))
+        for each in leaders.requests
     ]
     assert scanned == [(0, 2, 3), (2, 4, 3), (4, 6, 3)]
 
 
 async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, monkeypatch):
-    monkeypatch.setattr(shared_rows, "_ROWS_MAX", 1)
+    monkeypatch.setattr(batch_columns, "_ROWS_MAX", 1)
     for log in [leaders.add_partition() for _ in range(4)]:
         for age_ms in (DAY_MS // 2, DAY_MS // 4, 2000, 1000):
             log.append(START_MS - age_ms, "line")
@@ -64,7 +66,7 @@ async def test_a_preferred_query_loads_before_the_others(leaders):
     await until(lambda: rules[0].reader.coverage.pending != rules[1].reader.coverage.pending)
     leaders.holds = lambda request: False
     now_ms = await leaders.tick()
-    scanned = ["".join(count.query for count in each.standing) for each in leaders.requests]
+    scanned = ["".join(count.query for count in each.standing.queries) for each in leaders.requests]
     assert scanned == ["ab", "ab", *"bbbbaaaa"]
     assert [outcome(series.window(now_ms)) for series in rules] == [(6,), (6,)]
 
@@ -73,7 +75,7 @@ async def test_a_slow_query_falls_behind_alone_and_catches_up(leaders, monkeypat
     monkeypatch.setattr(scans, "_NEW_CHUNKS_MAX", 2)
     log, slow, fast = leaders.add_partition(), leaders.put("slow", query="slow"), leaders.put()
     await leaders.tick()
-    leaders.holds = lambda request: [count.query for count in request.standing] == ["slow"]
+    leaders.holds = lambda request: [count.query for count in request.standing.queries] == ["slow"]
     for number in range(1, 6):
         log.append(leaders.now_ms, "slow", "slow")
         now_ms = await leaders.tick(waits_for=["rule"])
@@ -85,7 +87,7 @@ async def test_a_slow_query_falls_behind_alone_and_catches_up(leaders, monkeypat
 
 
 async def test_a_fault_in_one_query_is_a_gap_only_for_that_query(leaders, monkeypatch):
-    monkeypatch.setattr(shared_rows, "signature_of", lambda line: 1 / 0)
+    monkeypatch.setattr(column_block, "signature_of", lambda line: 1 / 0)
     leaders.add_partition().append(START_MS, "line")
     faulty, other = leaders.put(by_signature=True), leaders.put("other")
     now_ms = await leaders.tick()

@@ -149,7 +149,7 @@ async def test_a_line_with_too_many_values_for_its_groups_is_reported():
 async def test_a_leader_that_ignores_statistics_is_reported():
     class OldCluster(MemoryCluster):
         async def search_chunk(self, partition, request):
-            request.count.ClearField("statistics")
+            request.counts.counting.ClearField("statistics")
             response = await super().search_chunk(partition, request)
             response.scan_version = 0
             return response

@@ -1,1 +1,0 @@
-"""Runs LogQL queries that return lines."""

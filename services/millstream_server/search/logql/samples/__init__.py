@@ -1,1 +1,0 @@
-"""Range aggregations, which turn the lines of a log query into series."""

@@ -1,1 +1,0 @@
-"""Lists the streams that a selector matches, and their labels, values and sizes."""

@@ -1,0 +1,1 @@
+"""Counts and statistics in groups, for a search with ``count``."""

@@ -1,0 +1,75 @@
+"""Counts the lines that match in one scan. No I/O."""
+
+from millstream.v1 import errors_pb2
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.collectors import GroupCollector
+from millstream_server.search.scan.counting.counter import (
+    GroupCounter,
+    GroupCounts,
+    LineLimits,
+    bucket_start_ms,
+)
+from millstream_server.search.statistics.partial import plan_for
+from millstream_server.search.statistics.usage import total_usage
+from millstream_server.storage.batches.kafka_records import Fields
+
+# The groups of one line must fit into a response, however long their values are.
+_VALUES_PER_LINE_MAX = 10_000
+_ADDITIONS_PER_LINE_MAX = 100_000
+_PARTIAL_BYTES_MAX = 8 << 20
+
+
+class CountCollector(GroupCollector):
+    """Fills a ``GroupCounter`` until its groups or their statistics reach a limit."""
+
+    def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+        super().__init__(term)
+        self.counting = counting = request.counts.counting
+        self._interval_ms = counting.interval_ms
+        self._origin_ms = counting.origin_ms
+        self._groups_max = request.counts.groups_max
+        fields = [Field(name) for name in counting.fields]
+        plan = plan_for(*counting.statistics)
+        width = len(fields) + len(plan.inputs)
+        limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)
+        self._counter = GroupCounter(fields, plan, limits, request.counts.series)
+        self.needs_lines = width > 0
+
+    def add(
+        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+    ) -> None:
+        """Count a record that matches, under the timestamp to which a time range applies."""
+        counter = self._counter
+        bucket_ms = bucket_start_ms(sort_ms, self._interval_ms, self._origin_ms)
+        if line is None or not self.needs_lines:
+            counter.counts[bucket_ms, ()] += 1
+        else:
+            counter.add_line(bucket_ms, offset, line)
+        # This repeats the test in `add_groups`, to save a call for each line.
+        groups = len(counter.counts) + len(counter.excluded)
+        self.is_full = groups >= self._groups_max or counter.partial_bytes >= _PARTIAL_BYTES_MAX
+
+    def add_groups(self, groups: GroupCounts) -> None:
+        """Add lines that were counted by their summaries or columns."""
+        counter = self._counter
+        counter.add_groups(groups)
+        total = len(counter.counts) + len(counter.excluded)
+        self.is_full = total >= self._groups_max or counter.partial_bytes >= _PARTIAL_BYTES_MAX
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the counts into a response."""
+        counter = self._counter
+        result = response.counts
+        for (bucket_ms, values), count in counter.counts.items():
+            result.groups.add(values=values, bucket_start_ms=bucket_ms, count=count)
+        if counter.partials:
+            result.partials.extend(counter.partials[group].encode() for group in counter.counts)
+            inputs = zip(*(partial.inputs for partial in counter.partials.values()), strict=True)
+            result.usages.extend(map(total_usage, inputs))
+        result.overlaps.update(counter.overlaps)
+        result.excluded.update(counter.excluded)
+        if counter.rejection:
+            response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+            response.message = counter.rejection

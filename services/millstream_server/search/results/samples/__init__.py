@@ -1,0 +1,1 @@
+"""The range aggregations of LogQL, which turn the lines of a log query into series."""

@@ -1,0 +1,160 @@
+"""Reduces the lines that match in one scan to the states of a range aggregation. No I/O."""
+
+from functools import lru_cache
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fine_time import NANOS_PER_MS
+from millstream_server.logs.line.streams import TOPIC, loki_nanos
+from millstream_server.search.language.terms import Term
+from millstream_server.search.logql.pipeline.label_filters import filter_for
+from millstream_server.search.logql.pipeline.pipeline import Pipeline
+from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, Processed
+from millstream_server.search.logql.pipeline.stages import names_read
+from millstream_server.search.logql.series import Labels
+from millstream_server.search.logql.syntax.tree import Grouping
+from millstream_server.search.logql.syntax.units import convert
+from millstream_server.search.results.samples.functions import range_aggregation_in, reducer_for
+from millstream_server.search.results.samples.states import SampleStates, write_series
+from millstream_server.search.results.samples.windows import Windows
+from millstream_server.search.scan.collectors import GroupCollector, LineCollector
+from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
+from millstream_server.storage.batches.kafka_records import Fields
+
+# The broker decodes a response in one step of its event loop.
+_STATE_BYTES_MAX = 1 << 20
+_QUOTED_LENGTH_MAX = 200
+
+
+def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
+    """Return a collector that also takes counts, if a count can stand for the pipeline."""
+    assert isinstance(term, Pipeline)
+    if request.samples.counting.interval_ms:
+        return _CountedSampleCollector(request, term)
+    return _SampleCollector(request, term)
+
+
+class _SampleCollector(LineCollector):
+    """Passes each line through the pipeline."""
+
+    needs_lines = True
+
+    def __init__(self, request: pb.SearchSpanRequest, pipeline: Pipeline) -> None:
+        asked = request.samples
+        node = range_aggregation_in(asked.expression)
+        self._grouping = Grouping(tuple(asked.grouping), asked.without)
+        self._pipeline = _narrowed(pipeline, asked.expression, self._grouping)
+        super().__init__(self._pipeline)
+        self._windows = Windows(
+            int(asked.first_end_ns), int(asked.step_ns), asked.window_count, int(asked.range_ns)
+        )
+        self._topic = request.topic
+        self._partition = request.partition
+        self._unwrap = node.unwrap
+        self._filters = [filter_for(each) for each in node.unwrap.filters] if node.unwrap else []
+        self._may_fail = self._pipeline.may_fail or node.unwrap is not None
+        self._measures_bytes = node.function in ("bytes_over_time", "bytes_rate")
+        self._reducer = reducer_for(node)
+        self._states = SampleStates(self._reducer)
+        self._failure = ""
+
+    def add(
+        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+    ) -> None:
+        """Add a record that matches to the windows that contain it."""
+        _, _, _, raw, headers = fields
+        reducer = self._reducer
+        nanos = 0
+        if reducer.needs_time or self._windows.may_divide(sort_ms):
+            place = self._topic, self._partition, offset
+            nanos = loki_nanos(raw, headers, sort_ms, place)
+        span = self._windows.span_at(sort_ms * NANOS_PER_MS + nanos)
+        if span is None or line is None:
+            return
+        processed = self._pipeline.process(line)
+        value = None if processed is None else self._value_of(processed, raw or b"")
+        if processed is None or value is None:
+            return
+        if self._may_fail and processed.get(ERROR):
+            self._fail(processed, offset)
+            return
+        state = reducer.of((sort_ms, nanos, offset, value) if reducer.needs_time else value)
+        self._states.add(self._labels_of(processed), span, state)
+        self.is_full = self._states.size_bytes >= _STATE_BYTES_MAX
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the states into a response."""
+        result = response.samples
+        result.failure = self._failure
+        for labels, spans in self._states.series.items():
+            write_series(result.series.add(), self._reducer, labels, spans)
+
+    def _value_of(self, processed: Processed, raw: bytes) -> float | None:
+        """Return None if a line lacks the unwrapped label, or if a filter after it drops it."""
+        if self._measures_bytes:
+            return len(processed.text.encode() if self._pipeline.changes_text else raw)
+        unwrap = self._unwrap
+        if unwrap is None:
+            return 1
+        text = processed.get(unwrap.name)
+        if not text:
+            return None
+        value = convert(text, unwrap.unit)
+        if value is None:
+            details = f"cannot convert {unwrap.name}={text[:_QUOTED_LENGTH_MAX]!r} to {unwrap.unit}"
+            processed.fail("SampleExtractionErr", details)
+        return (value or 0.0) if all(accepts(processed) for accepts in self._filters) else None
+
+    def _labels_of(self, processed: Processed) -> Labels:
+        names = self._grouping.names
+        if self._grouping.without:
+            pairs = sorted(processed.labels().items())
+            return tuple([pair for pair in pairs if pair[1] and pair[0] not in names])
+        return tuple([(name, text) for name in names if (text := processed.get(name))])
+
+    def _fail(self, processed: Processed, offset: int) -> None:
+        kind, details = (
+            processed.get(name)[:_QUOTED_LENGTH_MAX] for name in (ERROR, ERROR_DETAILS)
+        )
+        self._failure = f"{kind} in the line at offset {offset} of {self._topic}:{self._partition}"
+        self._failure += f" ({details})" if details else ""
+        self.is_full = True
+
+
+class _CountedSampleCollector(_SampleCollector, GroupCollector):
+    """Serves a request whose ``counting`` gives the same result as the pipeline."""
+
+    def __init__(self, request: pb.SearchSpanRequest, pipeline: Pipeline) -> None:
+        super().__init__(request, pipeline)
+        self._border_nanos = self._windows.first_end_ns % NANOS_PER_MS
+        self.counting = request.samples.counting
+        self.borders = FineBorders(self._topic, self._partition, self._border_nanos)
+
+    def add_groups(self, groups: GroupCounts) -> None:
+        """Add lines that were counted by their summaries or columns."""
+        labels = {values: self._named(values) for values in {values for _, values in groups}}
+        for (start_ms, values), count in groups.items():
+            assert start_ms is not None
+            if span := self._windows.span_at(start_ms * NANOS_PER_MS + self._border_nanos + 1):
+                self._states.add(labels[values], span, self._reducer.of(count))
+        self.is_full = self._states.size_bytes >= _STATE_BYTES_MAX
+
+    def _named(self, values: tuple[str, ...]) -> Labels:
+        texts = iter(values)
+        return tuple(
+            (name, text)
+            for name in self._grouping.names
+            if (text := self._topic if name == TOPIC else next(texts))
+        )
+
+
+@lru_cache(maxsize=64)
+def _narrowed(pipeline: Pipeline, expression: str, grouping: Grouping) -> Pipeline:
+    """Return a pipeline that computes only the labels which a range aggregation reads."""
+    if grouping.without:
+        return pipeline
+    unwrap = range_aggregation_in(expression).unwrap
+    reads = set(grouping.names)
+    if unwrap:
+        reads.update([unwrap.name], *map(names_read, unwrap.filters))
+    return Pipeline(pipeline.query, reads)

@@ -1,0 +1,69 @@
+"""Lists the pieces of split lines for an erasure, and tries its query on whole lines. No I/O."""
+
+from millstream.v1.broker_service_pb2 import SubscribedRecord
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.split_lines import split_ids_in
+from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.storage.batches.plain_records import plain_record
+
+# The broker's event loop handles each piece.
+_PIECES_MAX = 4096
+_CONTENT_BYTES_MAX = 4 * 1024 * 1024
+
+
+class SplitPieceCollector(LineCollector):
+    """The pieces that a forward scan finds."""
+
+    def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+        super().__init__(term)
+        self._partition = request.partition
+        self._with_content = request.split_pieces.with_content or request.pieces.with_content
+        self._is_untyped = request.for_erasure
+        self._pieces: list[pb.LinePiece] = []
+        self._content_bytes = 0
+
+    def add(
+        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+    ) -> None:
+        """Add a record if it is a piece."""
+        _, _, key, value, headers = fields
+        split_ids = split_ids_in(headers)
+        if not split_ids:
+            return
+        record = plain_record(key, value, headers, text=False)
+        size_bytes = record.ByteSize()
+        if self._with_content:
+            self._content_bytes += size_bytes
+        else:
+            record.Clear()
+        record.partition = self._partition
+        record.offset = offset
+        record.timestamp_ms = time_ms
+        record.leader_epoch = epoch
+        piece = pb.LinePiece(split_id=split_ids[0], size_bytes=size_bytes, record=record)
+        self._pieces.append(piece)
+        self.is_full = len(self._pieces) >= _PIECES_MAX or self._content_bytes >= _CONTENT_BYTES_MAX
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the pieces into a response."""
+        result = response if self._is_untyped else response.split_pieces
+        result.pieces.extend(self._pieces)
+
+
+def examine_split_lines(task: pb.ScanTask) -> pb.SplitLineFindings:
+    """Try each term of an erasure's query on each line of a task."""
+    query = ErasureQuery(task.request.erasure.query, anywhere=task.request.erasure.anywhere)
+    findings = pb.SplitLineFindings()
+    for line in task.split_lines.lines:
+        pieces = [_content_of(piece) for piece in line.pieces]
+        findings.reaches.append(query.reaches_in(task.request.topic, pieces))
+    return findings
+
+
+def _content_of(record: SubscribedRecord) -> LineContent:
+    key = record.key if record.HasField("key") else None
+    return LineContent(key, record.value, [(each.name, each.value) for each in record.headers])

@@ -1,0 +1,68 @@
+"""Counts a chunk for many standing queries, which share each block of columns."""
+
+import time
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_protocol.v1.standing_scan_pb2 import StandingResults
+from millstream_server.sealing.format.cached import NotCachedError
+from millstream_server.search.language.terms import Term
+from millstream_server.search.results.standing.old_lines import OldLines
+from millstream_server.search.results.standing.query_count import QueryCount
+from millstream_server.search.scan.collectors import ColumnCollector
+from millstream_server.search.scan.column_block import ColumnBlock
+from millstream_server.search.scan.probes import Probes
+from millstream_server.search.scan.source import UnreadableError
+
+# After this much CPU time for one block, or with a result of this size, the remaining queries are
+# left to another scan.
+_STEP_S = 0.4
+_RESPONSE_BYTES = 1 << 20
+# With more queries, some query needs the lines anyway, and lookups in an index save nothing.
+_INDEXED_QUERIES_MAX = 16
+
+
+class StandingCollector(ColumnCollector):
+    """Each query fails or stops on its own. The scan stops when no query is left."""
+
+    def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+        self._results = StandingResults()
+        # The queries that have counted all blocks so far.
+        self._counts: list[QueryCount] = []
+        for asked in request.standing.queries:
+            result = self._results.results.add()
+            try:
+                self._counts.append(QueryCount(asked, request.topic, result))
+            except ValueError as error:  # The broker that accepted it may have another version.
+                result.loss = f"the leader cannot parse the query: {error}"
+        self.field_names = sorted({name for count in self._counts for name in count.field_names})
+
+    def add_columns(self, block: ColumnBlock, end_offset: int, probes: Probes) -> None:
+        """Count a block for each query, while there is time and space in the response."""
+        old_lines = OldLines(block)
+        size_bytes = self._results.ByteSize()
+        deadline_s = time.process_time() + _STEP_S
+        is_late = False
+        unfinished = []
+        for count in self._counts:
+            result = count.result
+            if is_late or size_bytes > _RESPONSE_BYTES:
+                result.stop_offset = end_offset
+                continue
+            size_bytes -= result.ByteSize()
+            try:
+                if len(self._counts) > _INDEXED_QUERIES_MAX or block.may_match(count.filter):
+                    count.add(block, old_lines, probes)
+            except (OSError, UnreadableError, NotCachedError):
+                raise
+            except Exception as error:  # noqa: BLE001 (one query must not stop all other alerts)
+                result.loss = f"some lines could not be counted ({type(error).__name__})"
+            size_bytes += result.ByteSize()
+            is_late = time.process_time() > deadline_s
+            if not result.HasField("stop_offset"):
+                unfinished.append(count)
+        self._counts = unfinished
+        self.is_full = not unfinished
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result of each query into a response."""
+        response.standing.CopyFrom(self._results)

@@ -1,0 +1,132 @@
+"""Collects the streams of one scan. No I/O.
+
+A scan reduces each stream to the *items* that the caller asks for, such as the names of its labels.
+A label with very many values therefore does not prevent a list of the names, or of another label's
+values.
+"""
+
+from collections.abc import Iterable, Mapping
+from functools import cache
+from hashlib import blake2b
+from itertools import compress
+from typing import NamedTuple
+
+from msgspec import json
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.streams import TOPIC, stream_labels
+from millstream_server.sealing.columns.extraction import Lines
+from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
+from millstream_server.search.language.terms import Term
+from millstream_server.search.logql.pipeline.label_filters import acceptor_for
+from millstream_server.search.logql.pipeline.pipeline import Pipeline
+from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.storage.batches.kafka_records import Fields
+
+# Lines are decoded together in blocks of up to these sizes.
+_BLOCK_LINES = 1024
+_BLOCK_BYTES = 256 * 1024
+# A scan stops at this size of its items, because the broker decodes them on its event loop.
+_CHARACTERS_MAX = 512 * 1024
+
+
+class _NewStreams(NamedTuple):
+    """The items that a scan has not seen before, and the number and size of all the lines."""
+
+    items: set[str]
+    lines: int
+    size_bytes: int
+
+
+class StreamCollector(LineCollector):
+    """Takes whole streams if labels alone decide whether a line matches, and otherwise lines."""
+
+    def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+        super().__init__(term)
+        assert isinstance(term, Pipeline)
+        self._item = request.streams.item
+        self._label = request.streams.label
+        self._topic = {TOPIC: request.topic}
+        self._selector = [(each.name, cache(acceptor_for(each))) for each in term.query.matchers]
+        self._block: list[Fields] = []
+        self._block_bytes = 0
+        self._items: set[str] = set()
+        self._characters = 0
+        self._lines = 0
+        self._size_bytes = 0
+        if not term.query.stages:
+            self.stream_sink = self._try_add
+
+    def add(
+        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+    ) -> None:
+        """Take a record that matches."""
+        self._block.append(fields)
+        _, _, _, value, headers = fields
+        self._block_bytes += len(value or b"")
+        for name, content in headers:
+            self._block_bytes += len(name) + len(content or b"")
+        if len(self._block) >= _BLOCK_LINES or self._block_bytes >= _BLOCK_BYTES:
+            self._add_block()
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the items into a response."""
+        self._add_block()
+        if self._lines:
+            response.streams.items.extend(sorted(self._items))
+            response.streams.lines = self._lines
+            response.streams.size_bytes = self._size_bytes
+
+    def _try_add(self, streams: Iterable[StreamCount], records: Iterable[Fields]) -> bool:
+        new = self._new_in([*streams, *map(_stream_of, records)])
+        fits = sum(map(len, new.items)) <= _CHARACTERS_MAX
+        if fits:
+            self._keep(new)
+        return fits
+
+    def _add_block(self) -> None:
+        block = self._block
+        if not block:
+            return
+        self._block = []
+        self._block_bytes = 0
+        values = [value for _, _, _, value, _ in block]
+        headers = [own for _, _, _, _, own in block]
+        streams, left = streams_in(Lines(values, headers if any(headers) else None))
+        self._keep(self._new_in([*streams, *map(_stream_of, compress(block, left))]))
+
+    def _new_in(self, streams: Iterable[StreamCount]) -> _NewStreams:
+        items: set[str] = set()
+        lines = 0
+        size_bytes = 0
+        for stream in streams:
+            labels = stream.labels | self._topic
+            if all(accepts(labels.get(name, "")) for name, accepts in self._selector):
+                items.update(self._items_of(labels))
+                lines += stream.lines
+                size_bytes += stream.size_bytes
+        return _NewStreams(items - self._items, lines, size_bytes)
+
+    def _items_of(self, labels: Mapping[str, str]) -> Iterable[str]:
+        if self._item == pb.STREAM_ITEM_LABEL_NAME:
+            return labels
+        if self._item == pb.STREAM_ITEM_LABEL_VALUE:
+            return [labels[self._label]] if self._label in labels else []
+        encoded = json.encode(labels, order="sorted")
+        if self._item == pb.STREAM_ITEM_SERIES:
+            return [encoded.decode()]
+        return [blake2b(encoded, digest_size=8).hexdigest()]
+
+    def _keep(self, new: _NewStreams) -> None:
+        self._items.update(new.items)
+        self._lines += new.lines
+        self._size_bytes += new.size_bytes
+        self._characters += sum(map(len, new.items))
+        self.is_full = self._characters >= _CHARACTERS_MAX
+
+
+def _stream_of(fields: Fields) -> StreamCount:
+    """Parse a record whose labels no column knows."""
+    _, _, key, value, headers = fields
+    return StreamCount(stream_labels(Line("", key, value, headers)), 1, len(value or b""))

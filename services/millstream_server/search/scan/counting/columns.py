@@ -1,0 +1,182 @@
+"""Counts lines by their columns or summaries, with the same results as ``GroupCounter``. No I/O."""
+
+from collections.abc import Callable, Iterable
+from functools import cached_property
+from itertools import compress
+
+import numpy as np
+
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
+from millstream_server.sealing.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.sealing.columns.summaries import CountSummaries
+from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.search.language.groups import label_of
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.counting.counter import (
+    FineBorders,
+    Group,
+    GroupCounts,
+    bucket_start_ms,
+)
+from millstream_server.search.statistics.columns import partials_of
+from millstream_server.search.statistics.partial import Partial, plan_for
+
+
+def count_rows(
+    table: FieldTable,
+    wanted: Mask,
+    sort_ms: Integers | None,
+    query: Term | None,
+    count: SearchCounting,
+) -> tuple[GroupCounts, Mask]:
+    """Count the wanted rows that match. Also returns the rows that were left out because their
+    lines must be parsed. Only a count with an interval needs ``sort_ms``."""
+    countable, possible = countable_rows(table, wanted, query, count)
+    return groups_of(table, countable, sort_ms, None, count), possible & ~countable
+
+
+def count_summaries(
+    summaries: CountSummaries,
+    wanted: Mask,
+    query: Term | None,
+    count: SearchCounting,
+    times_ms: range,
+    borders: FineBorders | None = None,
+) -> tuple[GroupCounts, Mask]:
+    """Count the matching lines of those wanted row groups whose summaries suffice. Also returns
+    these row groups."""
+    first_ms = summaries.first_ms
+    last_ms = summaries.last_ms
+    row_groups = summaries.row_groups
+    overlaps = (last_ms >= times_ms.start) & (first_ms < times_ms.stop)
+    countable, possible = countable_rows(summaries.table, overlaps, query, count)
+    countable &= (first_ms >= times_ms.start) & (last_ms < times_ms.stop)
+    if count.interval_ms:
+        countable &= _buckets(first_ms, count) == _buckets(last_ms, count)
+    if borders:
+        is_unsure = at_borders(first_ms, count)
+        if not borders.nanos:  # Only a pushed line can have no nanoseconds.
+            is_unsure &= summaries.table.test(PUSHED_FIELD, lambda cell: cell.exists).possible
+        countable &= ~is_unsure
+    done = wanted.copy()
+    done[row_groups[possible & ~countable]] = False
+    countable &= done[row_groups]
+    return groups_of(summaries.table, countable, first_ms, summaries.counts, count), done
+
+
+def countable_rows(
+    table: FieldTable, wanted: Mask, query: Term | None, count: SearchCounting
+) -> tuple[Mask, Mask]:
+    """Return the wanted rows that match and whose labels are known, and those that may match."""
+    certain, possible = (wanted, wanted) if query is None else query.decide(table)
+    countable = wanted & certain
+    for field in (*count.fields, *plan_for(*count.statistics).fields):
+        countable &= ~table.cells(field).irregular()
+    return countable, wanted & possible
+
+
+def groups_of(
+    table: FieldTable,
+    counted: Mask,
+    sort_ms: Integers | None,
+    weights: Integers | None,
+    count: SearchCounting,
+) -> GroupCounts:
+    """Count some countable rows. With ``weights``, which exclude statistics, each row stands for
+    that many lines."""
+    return GroupedRows(table, np.flatnonzero(counted), sort_ms, count).counted(weights)
+
+
+class GroupedRows:
+    """Countable rows, divided into the groups of a count by their columns."""
+
+    def __init__(
+        self, table: FieldTable, rows: Integers, sort_ms: Integers | None, count: SearchCounting
+    ) -> None:
+        """Only a count with an interval needs ``sort_ms``."""
+        self._table = table
+        self._sort_ms = sort_ms
+        self._count = count
+        self._columns = [table.cells(field) for field in count.fields]
+        keys = [cells.codes.take(rows) for cells in self._columns]
+        if count.interval_ms:
+            assert sort_ms is not None
+            keys.append(_buckets(sort_ms.take(rows), count))
+        self.rows = rows
+        #: For each of ``rows``, the index of its group in ``groups``.
+        self.group_indexes, examples = group_rows(len(rows), keys)
+        # One row of each group.
+        self._examples = rows[examples]
+        self.group_count = len(examples)
+
+    @cached_property
+    def groups(self) -> list[Group]:
+        """The bucket and the labels of each group. Different cells can have the same label, so a
+        group may occur more than once."""
+        examples = self._examples
+        times_ms = (
+            [0] * len(examples) if self._sort_ms is None else self._sort_ms[examples].tolist()
+        )
+        labels = [
+            _labels_at(cells, examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))
+            for field, cells in zip(self._count.fields, self._columns, strict=True)
+        ]
+        interval_ms = self._count.interval_ms
+        origin_ms = self._count.origin_ms
+        return [
+            (bucket_start_ms(time_ms, interval_ms, origin_ms), tuple(values))
+            for time_ms, *values in zip(times_ms, *labels, strict=True)
+        ]
+
+    def counted(self, weights: Integers | None = None) -> GroupCounts:
+        """Return the counts. With ``weights``, each row stands for that many lines."""
+        totals = np.bincount(
+            self.group_indexes, None if weights is None else weights.take(self.rows)
+        )
+        counts = GroupCounts()
+        for group, total in zip(self.groups, totals.tolist(), strict=True):
+            counts[group] = counts.get(group, 0) + int(total)
+        if self._count.statistics and counts:
+            counts.partials = self._partials
+        return counts
+
+    def _partials(self, is_wanted: Callable[[Group], bool]) -> Iterable[tuple[Group, Partial]]:
+        rows = self.rows
+        indexes = self.group_indexes
+        groups = self.groups
+        wanted = list(map(is_wanted, groups))
+        if not all(wanted):
+            kept = np.array(wanted).take(indexes)
+            rows = rows[kept]
+            indexes = (np.cumsum(wanted) - 1).take(indexes[kept])
+            groups = list(compress(groups, wanted))
+        plan = plan_for(*self._count.statistics)
+        return zip(groups, partials_of(plan, self._table, rows, indexes, len(groups)), strict=True)
+
+
+def _labels_at(cells: Cells, rows: Integers, *, exact: bool) -> list[str]:
+    """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
+    found = cells.at(rows)
+    labels: dict[object, str] = {
+        cell: (as_readings(cell).value or "") if exact else label_of(as_readings(cell))
+        for cell in set(found)
+        if cell is not IRREGULAR
+    }
+    return [labels[cell] for cell in found]
+
+
+def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:
+    """Return the times that are the first millisecond of their bucket."""
+    is_first: Mask = times_ms % count.interval_ms == count.origin_ms % count.interval_ms
+    return is_first
+
+
+def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:
+    """Return a number for the bucket of each time. Subtracting the origin could overflow."""
+    if count.interval_ms > np.iinfo(np.int64).max:
+        return ((times_ms.astype(object) - count.origin_ms) // count.interval_ms).astype(np.int64)
+    buckets = times_ms // count.interval_ms
+    if shift_ms := count.origin_ms % count.interval_ms:
+        buckets -= times_ms - buckets * count.interval_ms < shift_ms
+    return buckets

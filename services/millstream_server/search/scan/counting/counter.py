@@ -1,0 +1,132 @@
+"""The counter that searches and alerts share. No I/O.
+
+A *group* is a time bucket and one label for each counted field. In a count by ``service`` and
+``tags``, the line ``{"service": "shop", "tags": ["a", "b"]}`` belongs to the groups (shop, a) and
+(shop, b). The counter takes parsed lines, and lines that ``columns`` has counted without parsing.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import product
+from math import inf, prod
+from typing import NamedTuple
+
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.search.grouping.series import series_of
+from millstream_server.search.language.groups import labels_of
+from millstream_server.search.statistics.partial import Partial, Plan
+
+_ADDITION_BYTES = 70
+
+#: The start of a bucket, and a combination of labels.
+Group = tuple[int | None, tuple[str, ...]]
+
+
+class GroupCounts(Counter[Group]):
+    """The number of lines in each group."""
+
+    #: Computes the statistics of the groups that pass a test. A group may occur more than once.
+    partials: Callable[[Callable[[Group], bool]], Iterable[tuple[Group, Partial]]] | None = None
+
+
+class FineBorders(NamedTuple):
+    """Moves the border between two buckets into the first millisecond of the later one. Lines of
+    that millisecond count in the earlier bucket if their ``loki_nanos`` are at most ``nanos``."""
+
+    topic: str
+    partition: int
+    nanos: int
+
+
+def bucket_start_ms(time_ms: int, interval_ms: int, origin_ms: int) -> int | None:
+    """Return the start of the bucket for a time, or None in a count without an interval."""
+    return max(-(1 << 63), time_ms - (time_ms - origin_ms) % interval_ms) if interval_ms else None
+
+
+class LineLimits(NamedTuple):
+    """Arrays multiply the work for a line. A line that exceeds a limit is not counted."""
+
+    groups_max: int
+    #: Each value of a line is added to the statistics of each of its groups.
+    additions_max: float = inf
+
+
+class GroupCounter:
+    """The count and the statistics of each group. The spellings of a value are still separate."""
+
+    def __init__(
+        self, fields: Sequence[Field], plan: Plan, limits: LineLimits, series: Collection[str] = ()
+    ) -> None:
+        """If there are any ``series``, the groups of other series only add to ``excluded``."""
+        self._fields = fields
+        self._plan = plan
+        self._limits = limits
+        self._series = frozenset(series)
+        self.counts: Counter[Group] = Counter()
+        self.partials: dict[Group, Partial] = {}
+        #: An estimate of the memory of ``partials``.
+        self.partial_bytes = 0
+        #: As in ``ScannedCounts``.
+        self.excluded: Counter[int] = Counter()
+        #: As in ``ScannedCounts``.
+        self.overlaps: Counter[int] = Counter()
+        #: Why a line was not counted. Empty if all lines were.
+        self.rejection = ""
+
+    def add_line(
+        self, bucket_ms: int | None, offset: int, line: Line, last_labels: tuple[str, ...] = ()
+    ) -> list[Group]:
+        """Count a line, and return its groups. ``last_labels`` follow the labels of the fields."""
+        groups_max, additions_max = self._limits
+        labels = [labels_of(field, line) for field in self._fields]
+        group_count = prod(map(len, labels))
+        if group_count > groups_max:
+            self._reject(offset, f"put it into more than {groups_max:,} groups")
+            return []
+        texts = self._plan.texts(line) if self._plan.inputs else None
+        if texts:
+            additions = group_count * sum(map(len, texts))
+            if additions > additions_max:
+                self._reject(offset, f"add more than {additions_max:,} values to groups")
+                return []
+            self.partial_bytes += additions * _ADDITION_BYTES
+        if group_count > 1:
+            self.overlaps[bucket_ms or 0] += group_count - 1
+        counted: list[Group] = []
+        for values in product(*labels):
+            if self._series and series_of(values) not in self._series:
+                self.excluded[bucket_ms or 0] += 1
+                continue
+            group = bucket_ms, values + last_labels
+            self.counts[group] += 1
+            counted.append(group)
+            if texts:
+                self._add_texts(group, texts)
+        return counted
+
+    def add_groups(self, groups: GroupCounts) -> None:
+        """Add lines that were counted by their columns."""
+        for group, count in groups.items():
+            bucket_ms, values = group
+            if self._series and series_of(values) not in self._series:
+                self.excluded[bucket_ms or 0] += count
+            else:
+                self.counts[group] = self.counts.get(group, 0) + count
+        if groups.partials is None:
+            return
+        for group, partial in groups.partials(self.counts.__contains__):
+            merged = self.partials.setdefault(group, partial)
+            if merged is not partial:
+                self.partial_bytes -= merged.size_bytes
+                merged.merge(partial)
+            self.partial_bytes += merged.size_bytes
+
+    def _add_texts(self, group: Group, texts: Sequence[Sequence[str]]) -> None:
+        partial = self.partials.get(group)
+        if partial is None:
+            partial = self.partials[group] = self._plan.new()
+            self.partial_bytes += partial.size_bytes
+        partial.add(texts)
+
+    def _reject(self, offset: int, effect: str) -> None:
+        self.rejection = f"the line at offset {offset} was not counted, because its arrays {effect}"

@@ -1,1 +1,0 @@
-"""Counts a chunk for many standing queries at once. It needs numpy, so only workers import it."""
