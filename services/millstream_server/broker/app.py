@@ -63,7 +63,7 @@ from millstream_server.broker.resources.jobs import run_job
 from millstream_server.broker.resources.open_streams import OpenStreams
 from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.servicer import BrokerServicer
-from millstream_server.broker.transactions.joins import Joins
+from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
@@ -256,7 +256,7 @@ class BrokerApp:
             context.disk.note_first_usage(self._first_usage)
         self.replicas = Replicas(context)
         coordinators = TransactionCoordinators(cluster, self._dial)
-        self._joins = Joins(context, coordinators)
+        self._joins = TransactionJoiner(context, coordinators)
         self.appender = Appender(self.replicas, self._joins)
         self._followed = FollowedPartitions(
             context,

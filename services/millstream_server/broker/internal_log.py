@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from millstream.record import build_batch, encode_records
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.fetch.local_reading import LocalReading
+from millstream_server.broker.fetch.local_subscription import LocalSubscription
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import parse_batches
 from millstream_server.broker.replicas.registry import Replicas
@@ -27,7 +27,7 @@ class InternalLog:
         self._context = replicas.context
 
     def offsets(self) -> range:
-        """See ``LocalLog``."""
+        """Return the offsets of the committed records."""
         replica, isolation = self._replica(), grpc_isolation(pb.ISOLATION_LEVEL_UNSPECIFIED)
         end_offset = self._replicas.reader.latest_offset(replica, isolation)
         return range(replica.log.start_offset, end_offset)
@@ -37,19 +37,21 @@ class InternalLog:
         return [entry.epoch for entry in self._replica().log.epochs.entries]
 
     async def read(self, offsets: range) -> AsyncIterator[list[pb.SubscribedRecord]]:
-        """See ``LocalLog``."""
+        """Yield committed records in portions."""
         request = pb.SubscribeRequest(
             start=pb.Position(offset=offsets.start), stop=pb.Position(offset=offsets.stop)
         )
         config, reader = self._context.config, self._replicas.reader
-        async for records in LocalReading(config, reader, [self._replica()], request).batches():
+        async for records in LocalSubscription(
+            config, reader, [self._replica()], request
+        ).batches():
             if isinstance(records, list):
                 yield records
 
     async def append(
         self, records: Sequence[tuple[bytes | None, bytes | None]], leader_epoch: int | None
     ) -> None:
-        """See ``LocalLog``. Like a marker, the batch skips the checks for producers."""
+        """Append one batch. Like a marker, it skips the checks for producers."""
         self._appender.check_open()
         replica, now_ms = self._replica(), self._context.clock.wall_ms()
         batch = build_batch(

@@ -1,6 +1,6 @@
 """Metrics of a metadata node. Gauges are read at scrape time."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from prometheus_client import CollectorRegistry, Counter, Histogram
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -10,9 +10,7 @@ from millstream_metadata.decisions.version import VersionLimit
 from millstream_metadata.delta import ELECTION_KINDS
 from millstream_metadata.image import Image
 from millstream_raft.consensus import ConsensusStatus
-from millstream_server.metadata.node_metrics import NodeCollector
 from millstream_server.metadata.placement_metrics import PlacementCollector
-from millstream_server.metadata.version_metrics import VersionCollector
 
 _GROUP = "metadata"
 _COMMIT_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5)
@@ -75,8 +73,8 @@ class MetadataMetrics:
             _QuorumCollector(status, is_active, snapshot_bytes, watchers, refusing_disks)
         )
         self._registry.register(PlacementCollector(is_active, image))
-        self._registry.register(NodeCollector(is_active, image, status))
-        self._registry.register(VersionCollector(image, version_limits))
+        self._registry.register(_NodeCollector(is_active, image, status))
+        self._registry.register(_VersionCollector(image, version_limits))
 
 
 class _QuorumCollector(Collector):
@@ -139,3 +137,79 @@ class _QuorumCollector(Collector):
             "Brokers that reported a full or read-only disk to this controller.",
             value=self._refusing_disks(),
         )
+
+
+class _NodeCollector(Collector):
+    """One series for each role of each node, on the active controller only, because a node that is
+    down cannot report that itself."""
+
+    def __init__(
+        self,
+        is_active: Callable[[], bool],
+        image: Callable[[], Image],
+        status: Callable[[], ConsensusStatus],
+    ) -> None:
+        self._is_active = is_active
+        self._image = image
+        self._status = status
+
+    def describe(self) -> Iterable[Metric]:
+        """Empty, so that registering does not collect before the node runs."""
+        return ()
+
+    def collect(self) -> Iterable[Metric]:
+        """The current values."""
+        up = GaugeMetricFamily(
+            "millstream_node_up",
+            "1 if the node is up. 0 for a fenced broker or coordinator, and for a metadata "
+            "node that does not respond to the controller. Only the active controller "
+            "reports it.",
+            # Not "role": scrape configurations set a target label of that name.
+            labels=["node_id", "node_role"],
+        )
+        if self._is_active():
+            for node_id, role, is_up in self._nodes():
+                up.add_metric([str(node_id), role], int(is_up))
+        yield up
+
+    def _nodes(self) -> Iterator[tuple[int, str, bool]]:
+        status = self._status()
+        yield status.node_id, "metadata", True
+        for voter in status.voters.values():
+            yield voter.node_id, "metadata", voter.is_up
+        for node in self._image().nodes.values():
+            for role in sorted(node.roles - {"metadata"}):
+                yield node.node_id, role, not node.fenced
+
+
+class _VersionCollector(Collector):
+    """Reads the metadata version and its limits at scrape time."""
+
+    def __init__(
+        self, image: Callable[[], Image], limits: Callable[[], Sequence[VersionLimit]]
+    ) -> None:
+        self._image = image
+        self._limits = limits
+
+    def describe(self) -> Iterable[Metric]:
+        """Empty, so that registering does not collect before the node runs."""
+        return ()
+
+    def collect(self) -> Iterable[Metric]:
+        """The current values."""
+        yield GaugeMetricFamily(
+            "millstream_metadata_version",
+            "The cluster's metadata version, which enables new metadata commands and formats.",
+            value=self._image().metadata_version,
+        )
+        limits = GaugeMetricFamily(
+            "millstream_metadata_version_limit",
+            "Highest metadata version that a node allows. Reported for each node that "
+            "prevents a version upgrade, and only by the active controller. The label cause "
+            "is 'disconnected', 'software' (an older release) or 'setting' "
+            "(metadata.version.max).",
+            labels=["node_id", "cause"],
+        )
+        for limit in self._limits():
+            limits.add_metric([str(limit.node_id), limit.cause], limit.version)
+        yield limits

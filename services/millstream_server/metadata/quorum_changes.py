@@ -29,7 +29,7 @@ _log = structlog.get_logger()
 _POLL_S = 0.02
 
 
-class _CatchingUp(changes.ChangeRefused):
+class _LearnerBehind(changes.ChangeRefused):
     """The learner has not acknowledged the newest entry yet."""
 
 
@@ -65,7 +65,7 @@ class QuorumChanges:
                     await self._move(request.node_id, address)
                 else:
                     await self._remove(request.node_id)
-            except _CatchingUp:
+            except _LearnerBehind:
                 return public.AlterQuorumResponse(catching_up=True)
             except changes.MajorityAtRisk as refusal:
                 raise ServiceError(Reason.NODE_IN_USE, str(refusal)) from None
@@ -109,7 +109,7 @@ class QuorumChanges:
 
         def promote(membership: Membership, current: Set[int]) -> Membership:
             if node_id not in current:
-                raise _CatchingUp
+                raise _LearnerBehind
             return changes.with_promotion(membership, node_id, current)
 
         await self._commit(await self._decide(promote))

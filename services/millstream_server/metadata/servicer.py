@@ -1,24 +1,24 @@
 """The internal services of a metadata node: ``ControllerService`` and ``RaftService``."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import aclosing
 from typing import Any
 
 import grpc
 
+from millstream.v1 import metadata_service_pb2 as public
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2
-from millstream_raft.consensus import Consensus
-from millstream_raft.membership.members import membership_message
+from millstream_raft.consensus import Consensus, ConsensusStatus
+from millstream_raft.membership.members import Membership, membership_message
 from millstream_raft.network.transport import RaftServicer
 from millstream_server.cluster.serving.public_messages import hydrate_reply
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
 from millstream_server.metadata.quorum_changes import QuorumChanges
-from millstream_server.metadata.quorum_description import quorum_message
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
@@ -114,7 +114,7 @@ class ControllerServicer:
         """Return this node's view of the quorum."""
         consensus = self._consensus
         status, membership = consensus.status(), consensus.membership
-        quorum = quorum_message(status, membership, self._versions())
+        quorum = _quorum_message(status, membership, self._versions())
         quorum.metadata_version = self._controller.image.metadata_version
         quorum.metadata_version_held_back_by.extend(map(str, self._controller.version_limits()))
         return pb.DescribeQuorumResponse(
@@ -175,6 +175,35 @@ async def _next_request(stream: Stream, session: NodeSessionStream) -> Any:
 
 def _internal(method: str, handler: Callable[[Any, Any, Caller], Any]) -> Row:
     return Row(method, handler, Operation.CLUSTER_ACTION, always(CLUSTER))
+
+
+def _quorum_message(
+    status: ConsensusStatus, membership: Membership, versions: Mapping[int, str]
+) -> public.DescribeQuorumResponse:
+    """The leader, and the progress of each member. ``versions`` has their software versions."""
+
+    def described(members: Mapping[int, str]) -> Iterator[public.QuorumNode]:
+        for node_id, address in sorted(members.items()):
+            node = public.QuorumNode(
+                node_id=node_id, address=address, version=versions.get(node_id, "")
+            )
+            other = status.voters.get(node_id) or status.learners.get(node_id)
+            node.connected = node_id == status.node_id or (other is not None and other.is_up)
+            if node_id == status.node_id:
+                node.last_index = status.last_index
+            elif other is not None and status.is_leader:
+                node.last_index = other.match_index
+            if status.is_leader and node.HasField("last_index"):
+                node.lag = max(0, status.last_index - node.last_index)
+            yield node
+
+    return public.DescribeQuorumResponse(
+        leader_id=status.leader_id,
+        term=status.term,
+        commit_index=status.commit_index,
+        nodes=described(membership.voters),
+        learners=described(membership.learners),
+    )
 
 
 CONTROLLER_SERVICE = Service(

@@ -125,7 +125,7 @@ class _Retry(Protocol):
 
 
 class _RetryingFiles:
-    """See ``Files``. Only the operations on essential paths are retried."""
+    """Wraps ``Files``, with retries. Only the operations on essential paths are retried."""
 
     def __init__(self, files: Files, retry: _Retry, is_essential: Callable[[str], bool]) -> None:
         self._files = files

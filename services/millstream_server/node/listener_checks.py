@@ -2,7 +2,7 @@
 
 from itertools import combinations
 
-from millstream_server.node.listener_syntax import Entry, override_key
+from millstream_server.node.listener_syntax import ListenerEntry, override_key
 from millstream_server.node.listeners import PROTOCOL_NAMES, Listener
 from millstream_server.runtime.network.addresses import EVERYWHERE, is_loopback, split_address
 
@@ -127,13 +127,13 @@ def _check_distinct(listeners: list[Listener], admin_listener: str) -> None:
                 f"advertised as {port.address}: each port needs its own address"
             )
     if admin_listener:
-        admin = Entry("", *split_address(admin_listener))
+        admin = ListenerEntry("", *split_address(admin_listener))
         for listener, port in ports:
             if not listener.is_first and _overlap(port.bound, admin):
                 raise ValueError(f"{port.bound} in {port.key} has the port of admin.listener")
 
 
-def _overlap(first: Entry, other: Entry) -> bool:
+def _overlap(first: ListenerEntry, other: ListenerEntry) -> bool:
     hosts = {first.host, other.host}
     # A socket on 0.0.0.0 takes the port on all IPv4 addresses, and one on :: on all addresses.
     is_covered = "::" in hosts or ("0.0.0.0" in hosts and not any(":" in host for host in hosts))

@@ -15,7 +15,7 @@ OVERRIDE_PREFIX = "listener.name."
 _NAME = re.compile(r"[A-Za-z]([A-Za-z0-9_]{0,38}[A-Za-z0-9])?")
 
 
-class Entry(NamedTuple):
+class ListenerEntry(NamedTuple):
     """One element of a list of listeners."""
 
     #: In upper case; empty if the entry has no name.
@@ -32,7 +32,7 @@ class Entry(NamedTuple):
         return f"{self.name}://{self.address}" if self.name else self.address
 
 
-def parse_entries(text: str) -> list[Entry]:
+def parse_entries(text: str) -> list[ListenerEntry]:
     """Parse a list of listeners. Raises ValueError."""
     entries = [_entry(part.strip()) for part in text.split(",") if part.strip()]
     names = [entry.name for entry in entries]
@@ -44,12 +44,12 @@ def parse_entries(text: str) -> list[Entry]:
     return entries
 
 
-def format_entries(entries: Iterable[Entry]) -> str:
+def format_entries(entries: Iterable[ListenerEntry]) -> str:
     """The inverse of ``parse_entries``."""
     return ",".join(map(str, entries))
 
 
-def _entry(text: str) -> Entry:
+def _entry(text: str) -> ListenerEntry:
     name, separator, address = text.rpartition("://")
     if separator and not _NAME.fullmatch(name):
         raise ValueError(
@@ -58,7 +58,7 @@ def _entry(text: str) -> Entry:
         )
     if separator and re.fullmatch(r":[0-9]+", address):  # as in Kafka, all interfaces
         address = f"0.0.0.0{address}"
-    return Entry(name.upper(), *split_address(address))
+    return ListenerEntry(name.upper(), *split_address(address))
 
 
 def _override(setting: str, description: str) -> Any:

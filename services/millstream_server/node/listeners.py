@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from millstream_server.node.listener_syntax import (
     OVERRIDABLE,
     OVERRIDE_PREFIX,
-    Entry,
+    ListenerEntry,
     Overrides,
     format_entries,
     override_key,
@@ -34,9 +34,9 @@ class Port(Struct, frozen=True):
     #: The settings with its addresses.
     key: str
     advertised_key: str
-    bound: Entry
+    bound: ListenerEntry
     #: Its port number is 0 if that of the bound socket is advertised.
-    advertised: Entry
+    advertised: ListenerEntry
 
     def reached_at(self, bound_port: int) -> tuple[str, int]:
         """Return the host and port that clients connect to, given the port that the socket got."""
@@ -143,12 +143,12 @@ def with_ports(text: str, port_of: Callable[[str, int], int]) -> str:
     )
 
 
-def _unnamed(entry: Entry) -> Entry:
+def _unnamed(entry: ListenerEntry) -> ListenerEntry:
     """The advertised address of a port that has no entry for it."""
-    return Entry("", entry.host, 0)
+    return ListenerEntry("", entry.host, 0)
 
 
-def _by_name(key: str, text: str, first: str, known: Collection[str]) -> dict[str, Entry]:
+def _by_name(key: str, text: str, first: str, known: Collection[str]) -> dict[str, ListenerEntry]:
     """Assign entries to listeners. The first listener gets the entry without a name, or a single
     entry such as ``PLAINTEXT://host:9092`` whose name is only a habit from Kafka."""
     entries = parse_entries(text)

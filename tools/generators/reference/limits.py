@@ -16,7 +16,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.transactions import ids
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
-from millstream_server.kafka.partitions import fetching
+from millstream_server.kafka.partitions import fetch_handler
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
@@ -149,7 +149,7 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | A request | {_size(kafka.request_bytes_max)} (`kafka.request.max.bytes`) |
 | Array elements in a request | {ELEMENTS_MAX:,}, or {create_topics.API.elements_max:,} to create or configure topics |
 | One partition's records in a request, uncompressed | {_size(UNCOMPRESSED_BYTES_MAX)} |
-| A fetch response | {_size(fetching._RESPONSE_BYTES_MAX)}, or one larger batch |
+| A fetch response | {_size(fetch_handler._RESPONSE_BYTES_MAX)}, or one larger batch |
 | Idle time | {readable(kafka.idle_ms_max, "ms")} (`kafka.connections.max.idle.ms`) |
 | A stalled request or response | {readable(kafka.stall_ms_max, "ms")} |
 | Pending requests and responses of all clients | {_size(kafka.held_bytes_max)}. The node then closes the connection that holds the most. |

@@ -7,9 +7,9 @@ from typing import Any
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.admin.deletions import until_deleted
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -19,11 +19,16 @@ from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
 from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 from millstream_server.storage.model.errors import StorageError
 
 # Maximum items in one request. Each costs at most one lookup in a file.
 _ITEMS_MAX = 10_000
+_DELETION_WAIT_MS = 20_000
+# The first and the longest interval between checks of the replicas.
+_POLL_MS = 2
+_POLL_MS_MAX = 100
 
 
 class Offsets:
@@ -244,3 +249,25 @@ async def resolve(
 def _check_count(count: int, field: str) -> None:
     if count > _ITEMS_MAX:
         raise ServiceError(Reason.INVALID_REQUEST, f"{field}: at most {_ITEMS_MAX} are accepted")
+
+
+async def until_deleted(context: BrokerContext, replica: Replica, before: int, epoch: int) -> None:
+    """Wait until the followers in the ISR have deleted the records that the leader has deleted.
+
+    A follower that is down soon leaves the ISR, and receives the new log start offset when it
+    returns. Raises ServiceError TIMED_OUT or NOT_LEADER.
+    """
+    state = replica.state
+    state.check_epoch(epoch)
+    until_ms = context.clock.monotonic_ms() + _DELETION_WAIT_MS
+    backoff = Backoff(_POLL_MS, _POLL_MS_MAX)
+    while left := state.followers.still_have(state.in_sync.maximal - {state.node_id}, before):
+        if context.clock.monotonic_ms() >= until_ms:
+            raise ServiceError(
+                Reason.TIMED_OUT,
+                f"records before {before} are deleted on the leader, but still stored on nodes "
+                f"{left}; they will reappear if one of these nodes becomes the leader",
+                indeterminate=False,
+            )
+        await asyncio.sleep(backoff.next_s())
+        state.check_epoch(epoch)

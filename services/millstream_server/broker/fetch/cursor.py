@@ -86,7 +86,7 @@ class Cursor(PushedPartition):
         return self.offset
 
     def read_newest(self, bytes_max: int) -> Run | None:
-        """See ``PushedPartition``."""
+        """Return all records that the peer lacks, if they are in memory and ready to be sent."""
         replica = self.replica
         end_offset = self._reader.end_offset(replica, self._isolation)
         if end_offset > self.stop_offset or replica.settings.was_retyped:
@@ -125,7 +125,7 @@ class Cursor(PushedPartition):
         return reader.to_columnar(replica, run, bytes_max, stop_offset)
 
     def prepare(self) -> bool:
-        """See ``PushedPartition``."""
+        """Return False if the next read would wait for the archive, and begin its download."""
         return self._reader.prepare(self.replica, self.offset)
 
     def readable_bytes(self) -> int:

@@ -15,7 +15,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.offsets import settle_position
-from millstream_server.broker.fetch.local_reading import LocalReading, Read
+from millstream_server.broker.fetch.local_subscription import LocalSubscription, Read
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
@@ -202,7 +202,7 @@ class SubscribeHandler:
         if leader is not None:
             return self._forward(leader, numbers, request, caller)
         replicas = [self._replicas.find(topic.topic_id, number) for number in numbers]
-        return LocalReading(
+        return LocalSubscription(
             self._context.config, self._replicas.reader, replicas, request
         ).batches()
 

@@ -28,7 +28,7 @@ _TIMES_NEW = 2
 _CAPTURE_POLL_S = 0.05
 
 
-class _Candidate(NamedTuple):
+class _CompactionCandidate(NamedTuple):
     """A log that may be compacted."""
 
     replica: Replica
@@ -36,7 +36,7 @@ class _Candidate(NamedTuple):
     all_in_sync: bool
 
     @classmethod
-    def of(cls, replica: Replica) -> "_Candidate":
+    def of(cls, replica: Replica) -> "_CompactionCandidate":
         """Capture the replica's current state."""
         state = replica.state
         everybody = state.in_sync.committed >= frozenset(state.replicas)
@@ -72,7 +72,11 @@ class CompactionScheduler:
         # Compaction needs free disk space before it can release any.
         while candidates and not self._context.disk.refuses:
             now_ms = self._context.clock.wall_ms()
-            logs = [_Candidate.of(replica) for replica in candidates if not replica.log.failure]
+            logs = [
+                _CompactionCandidate.of(replica)
+                for replica in candidates
+                if not replica.log.failure
+            ]
             found = await run_job(self._thread, partial(_dirtiest, logs, now_ms))
             if found is None:
                 return
@@ -118,7 +122,9 @@ class CompactionScheduler:
             await asyncio.sleep(min(_PAUSES * took_s, longest_s))
 
 
-def _dirtiest(candidates: list[_Candidate], now_ms: int) -> tuple[Replica, CompactionPlan] | None:
+def _dirtiest(
+    candidates: list[_CompactionCandidate], now_ms: int
+) -> tuple[Replica, CompactionPlan] | None:
     """Return the replica with the highest dirty ratio and its compaction plan, or None. This may
     read segment timestamps from the disk."""
     best: tuple[Replica, CompactionPlan] | None = None

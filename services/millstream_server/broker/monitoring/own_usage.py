@@ -83,10 +83,12 @@ class OwnUsage:
         response = pb.GetReplicaUsageResponse(archive_url=self._context.archiving.folder_url())
         topics: dict[bytes, pb.HostedTopic] = {}
         found = [
-            entry for entry in self._replicas.by_key.items() if not wanted or entry[0][0] in wanted
+            (topic_id, replica)
+            for (topic_id, _), replica in self._replicas.by_key.items()
+            if not wanted or topic_id in wanted
         ]
         described: list[tuple[Replica, pb.HostedReplica]] = []
-        for count, ((topic_id, _), replica) in enumerate(found, start=1):
+        for count, (topic_id, replica) in enumerate(found, start=1):
             if topic_id not in topics:
                 rates = traffic.of_topic(replica.counters)
                 topics[topic_id] = response.topics.add(topic_id=topic_id, traffic=rates)

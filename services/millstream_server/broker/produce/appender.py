@@ -27,7 +27,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
 from millstream_server.broker.state.record_times import check_times
 from millstream_server.broker.transactions.admission import Admission
-from millstream_server.broker.transactions.joins import Joins
+from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.storage.model.appends import IncomingBatch
 
 # The codec for each value of the topic setting compression.type, except "producer".
@@ -49,7 +49,7 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
 class Appender:
     """Validates and appends batches. Only slow payload validation runs off the event loop."""
 
-    def __init__(self, replicas: Replicas, joins: Joins) -> None:
+    def __init__(self, replicas: Replicas, joins: TransactionJoiner) -> None:
         self._admission = Admission(joins, self._append)
         self._replicas = replicas
         self._context = replicas.context

@@ -35,7 +35,7 @@ _BUDGET_RETRY_S = 0.05
 _QUOTA_NOTICE_S = 1.0
 
 
-class _Pending(Struct):
+class _PendingProduce(Struct):
     """A request with partitions that have no result yet."""
 
     correlation_id: int
@@ -136,7 +136,7 @@ class ProduceStream:
         size, request = sized_request
         # Repeated fields are copied to lists, which are cheaper to iterate.
         acks, entries, now_s = request.acks, request.partitions[:], self._time()
-        pending = _Pending(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
+        pending = _PendingProduce(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
         if not pending.left:
             return self._account.limited and self._account.charge_write(size)
         # With acks=0, a producer would never see a THROTTLED error.
@@ -183,7 +183,9 @@ class ProduceStream:
             raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {acks}")
         self._budget.take(size, self._config.throttle_retry_ms)
 
-    def _complete(self, pending: _Pending, append: Append, error: ServiceError | None) -> None:
+    def _complete(
+        self, pending: _PendingProduce, append: Append, error: ServiceError | None
+    ) -> None:
         now_s = self._time()
         if error is not None:
             self._counters.errors["produce", error.reason] += 1

@@ -11,7 +11,7 @@ from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock
 
 
-class Appending(Protocol):
+class AppendingReplica(Protocol):
     """The part of a replica that ``AppendExpiry`` uses."""
 
     state: Partition
@@ -44,12 +44,12 @@ class AppendExpiry:
         self._call_later = call_later
         # For each replica with pending appends: its last high watermark, and the time since which
         # it has not changed.
-        self._expecting: dict[Appending, tuple[int, int]] = {}
+        self._expecting: dict[AppendingReplica, tuple[int, int]] = {}
         # Replicas that stalled without a controller session, and their high watermark then.
-        self.stalled: dict[Appending, int] = {}
+        self.stalled: dict[AppendingReplica, int] = {}
         self._timer: asyncio.TimerHandle | None = None
 
-    def expect(self, replica: Appending) -> None:
+    def expect(self, replica: AppendingReplica) -> None:
         """Start monitoring a replica that has a pending append."""
         if replica not in self._expecting:
             mark = replica.state.high_watermark
@@ -57,7 +57,7 @@ class AppendExpiry:
         if self._timer is None:
             self._arm()
 
-    def check(self, replica: Appending) -> None:
+    def check(self, replica: AppendingReplica) -> None:
         """Raise ServiceError if the replica is stalled, because a new append could only wait."""
         if replica not in self.stalled:
             return
@@ -65,7 +65,7 @@ class AppendExpiry:
             raise ServiceError(Reason.NOT_LEADER, _WHY)
         del self.stalled[replica]
 
-    def _is_stalled(self, replica: Appending) -> bool:
+    def _is_stalled(self, replica: AppendingReplica) -> bool:
         still = replica.state.high_watermark == self.stalled[replica]
         return still and not self._cluster.in_session()
 

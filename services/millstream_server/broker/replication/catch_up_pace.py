@@ -4,7 +4,14 @@ Sealed records arrive uncompressed, and faster than they can be sealed again. Wi
 replica would need several times its final disk space.
 """
 
+from typing import NamedTuple
+
 _PROGRESS_MS = 5 * 60_000
+
+
+class _LagSample(NamedTuple):
+    time_ms: int
+    lag: int
 
 
 class CatchUpPace:
@@ -12,7 +19,7 @@ class CatchUpPace:
 
     def __init__(self) -> None:
         # The time and the lag with which the progress is compared next.
-        self._baseline: tuple[int, int] | None = None
+        self._baseline: _LagSample | None = None
         self._is_futile = False
 
     def should_wait(self, lag: int, now_ms: int, *, is_needed: bool, is_disk_short: bool) -> bool:
@@ -22,7 +29,7 @@ class CatchUpPace:
         because sealing is stuck or slower than the producers. But it never takes the disk's last
         space, which would stop the broker's other partitions too.
         """
-        if self._baseline is None or now_ms - self._baseline[0] >= _PROGRESS_MS:
-            self._is_futile |= self._baseline is not None and lag >= self._baseline[1]
-            self._baseline = now_ms, lag
+        if self._baseline is None or now_ms - self._baseline.time_ms >= _PROGRESS_MS:
+            self._is_futile |= self._baseline is not None and lag >= self._baseline.lag
+            self._baseline = _LagSample(now_ms, lag)
         return is_disk_short or not (is_needed or self._is_futile)

@@ -78,7 +78,8 @@ class FollowerCursor(PushedPartition):
         return max(self.transfer.next_offset, self.replica.log.local_start_offset)
 
     def read_newest(self, bytes_max: int) -> Run | None:
-        """See ``PushedPartition``. A transfer on the catch-up lane must change lanes first."""
+        """Return all records that the peer lacks, if they are in memory and ready to be sent.
+        A transfer on the catch-up lane must change lanes first."""
         transfer, end_offset = self.transfer, self.replica.state.written_end_offset
         if transfer.lane is not _TAIL:
             return None

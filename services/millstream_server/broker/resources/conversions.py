@@ -42,7 +42,7 @@ _PART_BYTES = 200
 _Key = tuple[LogKey, BatchHeader, bool]
 
 
-class Source(Protocol):
+class SourceReplica(Protocol):
     """The replica that a run was read from."""
 
     log: Log
@@ -60,7 +60,7 @@ class Conversions:
         self._under_way: dict[_Key, Lock] = {}
         self._lock = Lock()
 
-    def for_kafka(self, replica: Source, run: Run) -> tuple[list[bytes | memoryview], int]:
+    def for_kafka(self, replica: SourceReplica, run: Run) -> tuple[list[bytes | memoryview], int]:
         """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
         is expensive, only the first batches are returned. The result may be larger than the run.
         Raises StorageError and ServiceError."""
@@ -81,7 +81,7 @@ class Conversions:
                 return pieces, header.next_offset
         return pieces, run.next_offset
 
-    def is_quick(self, replica: Source, run: Run, *, for_kafka: bool) -> bool:
+    def is_quick(self, replica: SourceReplica, run: Run, *, for_kafka: bool) -> bool:
         """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises
         the same errors."""
         size, dated = 0, for_kafka and has_append_time(run, replica.settings)
@@ -92,7 +92,7 @@ class Conversions:
                     return False
         return True
 
-    def for_grpc(self, replica: Source, run: Run, bytes_max: int, stop_offset: int) -> Run:
+    def for_grpc(self, replica: SourceReplica, run: Run, bytes_max: int, stop_offset: int) -> Run:
         """Return the run as columnar batches, starting with the batch that contains the requested
         offset. The result has at most ``bytes_max`` bytes, but at least one batch. Raises
         StorageError and ServiceError."""

@@ -21,7 +21,7 @@ from millstream_server.broker.resources.disk_shares import (
     short_below_bytes,
     tight_below_bytes,
 )
-from millstream_server.broker.resources.jobs import Submits, run_job
+from millstream_server.broker.resources.jobs import JobRunner, run_job
 from millstream_server.broker.resources.read_pool import ReadPool
 from millstream_server.broker.state.partition import Partition
 from millstream_server.runtime.system.interfaces import Clock
@@ -279,7 +279,7 @@ class Disk:
         """Record the disk's total and free bytes, as they were read before any append."""
         self._note_usage(usage, 0)
 
-    async def read_usage(self, thread: Submits) -> tuple[int, int]:
+    async def read_usage(self, thread: JobRunner) -> tuple[int, int]:
         """Read, record and return the disk's total and free bytes. Raises OSError."""
         written_bytes = self._written_bytes
         usage = await run_job(thread, self._directory.disk_usage)

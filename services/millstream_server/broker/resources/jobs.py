@@ -8,7 +8,7 @@ from typing import Protocol
 from millstream_server.runtime.system.interfaces import T
 
 
-class Submits(Protocol):
+class JobRunner(Protocol):
     """Runs jobs. This is an ``Executor`` or a pool of them."""
 
     def submit(
@@ -17,7 +17,7 @@ class Submits(Protocol):
         """Run ``job`` on a thread, then call ``done`` with its result or exception."""
 
 
-async def run_job(executor: Submits, job: Callable[[], T]) -> T:
+async def run_job(executor: JobRunner, job: Callable[[], T]) -> T:
     """Run a job and return its result, or raise its exception."""
     future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
     executor.submit(job, partial(_complete, future))

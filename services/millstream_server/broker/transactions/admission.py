@@ -14,7 +14,7 @@ from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append, Join
-from millstream_server.broker.transactions.joins import Joins
+from millstream_server.broker.transactions.joins import TransactionJoiner
 from millstream_server.storage.model.producers import Decision
 
 # A partition and a producer id.
@@ -24,7 +24,7 @@ _Key = tuple[Replica, int]
 class Admission:
     """The transactional appends of a broker. Everything runs on the event loop."""
 
-    def __init__(self, joins: Joins, append: Callable[[Replica, Append], None]) -> None:
+    def __init__(self, joins: TransactionJoiner, append: Callable[[Replica, Append], None]) -> None:
         """``append`` appends validated batches, or raises ServiceError."""
         self._joins = joins
         self._append = append

@@ -37,20 +37,20 @@ class _Producer(NamedTuple):
     verify_only: bool
 
 
-class _Call(Struct):
+class _JoinCall(Struct):
     join: Join
     timeout_ms: int
     partitions: dict[tuple[bytes, int], None] = {}
 
 
-class Joins:
+class TransactionJoiner:
     """Makes one call for all partitions that a producer joins in an event loop iteration."""
 
     def __init__(self, context: BrokerContext, coordinators: TransactionCoordinators) -> None:
         self._context = context
         self._coordinators = coordinators
         # The calls that have not been sent yet.
-        self._collecting: dict[_Producer, _Call] = {}
+        self._collecting: dict[_Producer, _JoinCall] = {}
         self._tasks: dict[asyncio.Task[None], Join] = {}
 
     def begin(self, append: Append) -> Join:
@@ -62,7 +62,7 @@ class Joins:
         call = self._collecting.get(producer)
         if call is None:
             timeout_ms = append.timeout_ms or config.produce_timeout_ms
-            call = _Call(Join(), min(timeout_ms, config.produce_timeout_ms_max))
+            call = _JoinCall(Join(), min(timeout_ms, config.produce_timeout_ms_max))
             self._collecting[producer] = call
             task = asyncio.create_task(self._send(producer, call), name="broker-joins-transaction")
             self._tasks[task] = call.join
@@ -79,7 +79,7 @@ class Joins:
             self._collecting.clear()  # A task that was cancelled before it began leaves its call.
         await self._coordinators.close()
 
-    async def _send(self, producer: _Producer, call: _Call) -> None:
+    async def _send(self, producer: _Producer, call: _JoinCall) -> None:
         del self._collecting[producer]
         request = pb.JoinTransactionRequest(
             transactional_id=producer.transactional_id,

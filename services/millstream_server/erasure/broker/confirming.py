@@ -10,7 +10,7 @@ from millstream_server.erasure.broker.alert_copies import alert_topics, store_no
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.follow_ups import AlertFollowUps
 from millstream_server.erasure.broker.ledger import ErasureLedger
-from millstream_server.erasure.broker.planning import PlannedErasure
+from millstream_server.erasure.broker.planned_erasure import PlannedErasure
 from millstream_server.erasure.wire import record_count
 from millstream_server.runtime.rpc.callers import Caller
 

@@ -1,4 +1,10 @@
-"""Stores the offsets of each erasure as one record of ``__erasures``, and reads them back."""
+"""Stores the offsets of each erasure as one record of ``__erasures``, and reads them back.
+
+The offsets can be too large for the metadata. For example, the ledger appends the offsets of
+100,000 erased lines as record 4 of that topic, and then asks the controller to begin an erasure
+that refers to the end offset 5. Each broker loads the record from the topic's leader when it needs
+the offsets.
+"""
 
 import asyncio
 from collections.abc import Iterable
@@ -27,7 +33,7 @@ class ErasureLedger:
         self._context = context
         self._broker = context.replicas.context
         self._log = log
-        self._appending, self._decoding = asyncio.Lock(), asyncio.Lock()
+        self._append_lock, self._decode_lock = asyncio.Lock(), asyncio.Lock()
         # Kept, so that backups continue while ``__erasures`` has no leader.
         self._stored: dict[int, bytes] = {}
         self._decoded: dict[int, Erasure] = {}
@@ -60,7 +66,7 @@ class ErasureLedger:
         """Return an erasure of the image."""
         if number not in self._stored:  # Outside the lock, so that failing calls do not queue up.
             await self.records(number)
-        async with self._decoding:
+        async with self._decode_lock:
             if number not in self._decoded:
                 decode = partial(decode_erasure, number, await self.records(number))
                 self._decoded[number] = await run_job(self._broker.reads, decode)
@@ -80,7 +86,7 @@ class ErasureLedger:
 
     async def store_here(self, request: pb.StoreErasureRequest) -> pb.StoreErasureResponse:
         """Serve `StoreErasure`."""
-        async with self._appending:
+        async with self._append_lock:
             record = request.erasure_id, request.records.SerializeToString()
             await self._log.append([record], None)
             return pb.StoreErasureResponse(end_offset=self._log.offsets().stop)

@@ -1,4 +1,10 @@
-"""Runs this broker's passes over the topics of pending erasures, and reports them."""
+"""Runs this broker's passes over the topics of pending erasures, and reports them.
+
+In a *pass*, a broker removes the erased records from each of its replicas, and for a led partition
+also from the archive. It then reports to the controller whether it found any. One pass is not
+enough: for example, a broker that has reported may receive a new replica from a leader that has not
+finished. The controller therefore starts further passes until one finds nothing.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -132,8 +138,8 @@ class PassRunner:
             raise _waiting("the replica is not online")
         if leader_id != self._broker.node_id:
             await self._check_reconciled(replica, leader_id, erased)
-        # An attempt that fails may already have removed records.
-        found, current.found = current.found, True
+        found = current.found
+        current.found = True  # An attempt that fails may already have removed records.
         found |= await self.wiper.wipe_replica(replica, erased)
         if leader_id == self._broker.node_id:
             only_set_aside = partitions.get(set_aside_id(*key), NO_OFFSETS)

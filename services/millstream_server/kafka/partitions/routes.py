@@ -7,10 +7,10 @@ from typing import Any
 from millstream_server.broker.app import BrokerApp
 from millstream_server.kafka.partitions import denials, without_broker
 from millstream_server.kafka.partitions.active_producers import describe_producers
-from millstream_server.kafka.partitions.fetching import Fetching
+from millstream_server.kafka.partitions.fetch_handler import FetchHandler
 from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.partitions.offsets import OffsetLookups
-from millstream_server.kafka.partitions.producing import Producing
+from millstream_server.kafka.partitions.produce_handler import ProduceHandler
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange, by_tasks
 from millstream_server.kafka.protocol.messages import describe_producers as producers
 from millstream_server.kafka.protocol.messages import (
@@ -55,8 +55,8 @@ def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
     leaders = Leaders(broker.replicas)
     lookups = OffsetLookups(leaders)
     return (
-        _writing(lambda: Producing(broker.appender, leaders).begin),
-        _reading(lambda: Fetching(leaders).begin),
+        _writing(lambda: ProduceHandler(broker.appender, leaders).begin),
+        _reading(lambda: FetchHandler(leaders).begin),
         by_tasks(
             Route(
                 list_offsets.API,

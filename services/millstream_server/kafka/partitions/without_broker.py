@@ -5,7 +5,7 @@ versions.
 """
 
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.kafka.partitions.producing import all_refused
+from millstream_server.kafka.partitions.produce_handler import all_refused
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import (
     describe_producers,

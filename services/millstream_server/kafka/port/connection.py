@@ -151,7 +151,7 @@ class Connection(asyncio.BufferedProtocol):
         self._is_metered = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Begin to serve a new client."""
         self._transport = cast("asyncio.Transport", transport)
         self._address = transport.get_extra_info("peername") or ("", 0)
         guard = self._port.guard
@@ -194,13 +194,13 @@ class Connection(asyncio.BufferedProtocol):
             self._login_timer = self._loop.call_later(limits.login_ms_max / 1000, self.drop, reason)
 
     def begin_login(self, *, raw: bool) -> None:
-        """See ``Client``."""
+        """Pass every frame to the session first. With ``raw``, frames have no request header."""
         self._screen, self._is_metered = self._session, False
         if raw:
             self._frames.set_limits(self._port.limits.login_request_bytes_max, login=True, raw=True)
 
     def complete_login(self, login: Login | None) -> None:
-        """See ``Client``."""
+        """Serve the next requests as this user, or anonymously."""
         port = self._port
         assert port.guard is not None
         self._screen, self._is_metered = None, True
@@ -231,7 +231,7 @@ class Connection(asyncio.BufferedProtocol):
         self.ask_for_turn()
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """See ``asyncio.BufferedProtocol``."""
+        """Return the buffer into which the transport reads."""
         if self._closing or self._reads_far_ahead:
             return self._buffer
         missing_bytes = self._frames.next_bytes - self._frames.held_bytes
@@ -242,7 +242,7 @@ class Connection(asyncio.BufferedProtocol):
         )
 
     def buffer_updated(self, nbytes: int) -> None:
-        """See ``asyncio.BufferedProtocol``."""
+        """Take the bytes that the transport has read."""
         if self._closing:
             return
         self._frames.feed(self._buffer[:nbytes].tobytes())
@@ -252,16 +252,16 @@ class Connection(asyncio.BufferedProtocol):
             self.share.run(self._take_turn)
 
     def pause_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Note that the transport's write buffer is full."""
         self._writing = False
 
     def resume_writing(self) -> None:
-        """See ``asyncio.BaseProtocol``."""
+        """Continue once the write buffer has drained."""
         self._writing = True
         self.ask_for_turn()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``. Requests that have arrived are still served: a
+        """End the connection. Requests that have arrived are still served: a
         producer with acks=0 closes as soon as it has sent."""
         if exc is None and self._waiting and not self._closing:
             self._client_left = True
@@ -414,7 +414,7 @@ class Connection(asyncio.BufferedProtocol):
             exchange.run(self._gate.begin, route, handler, request, exchange)
 
     def let_next_begin(self, exchange: Exchange) -> None:
-        """See ``Carrier``."""
+        """Let the next request begin without waiting for this request's response."""
         if self._current is exchange:
             self._current = None
         if self._waiting and not self._has_turn:
@@ -423,8 +423,9 @@ class Connection(asyncio.BufferedProtocol):
     # Responses
 
     def answered(self) -> None:
-        """See ``Carrier``. A response that is queued behind others blocks the next request, so
-        large responses do not pile up."""
+        """Send the responses that are next in order.
+        A response that is queued behind others blocks the next request, so large responses do not
+        pile up."""
         exchanges = self._exchanges
         while exchanges and (response := exchanges[0].response) is not None:
             if exchanges.popleft() is self._current:
@@ -444,7 +445,7 @@ class Connection(asyncio.BufferedProtocol):
             self._hang_up()
 
     def answer_and_continue(self, exchange: Exchange, response: object | None) -> None:
-        """See ``Carrier``."""
+        """Set a response. If the time budget allows it, begin the next requests in this call."""
         continues = self._waiting and not (self._has_turn or self._port.budget.time_is_up())
         self._has_turn |= continues
         exchange.answer(response)
@@ -455,7 +456,7 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def short_of_memory(self) -> bool:
-        """See ``Carrier``."""
+        """True if responses should be as small as they can be."""
         return 2 * self._port.held_bytes > self._port.limits.held_bytes_max
 
     def _count_held(self) -> None:
@@ -545,7 +546,7 @@ class Connection(asyncio.BufferedProtocol):
         self._loop.call_later(_LINGER_S, transport.close)
 
     def refuse(self, reason: str) -> None:
-        """See ``Carrier``."""
+        """Log the reason, stop reading, and close after the pending responses."""
         if not self._closing:
             self._port.on_refused(self.peer, reason)
             self.shut_down()
@@ -556,7 +557,7 @@ class Connection(asyncio.BufferedProtocol):
         self.abort()
 
     def abort(self) -> None:
-        """See ``Carrier``."""
+        """Close at once."""
         if not self._closed:
             self._transport.abort()
             self._end()

@@ -84,7 +84,7 @@ class KafkaServer:
             connection.drop(reason)
 
     def admit(self, connection: Connection) -> None:
-        """See ``Port``."""
+        """Keep a new connection, or drop it."""
         pending_logins = self._pending_logins
         if pending_logins and len(self._connections) >= self.limits.connections_max:
             next(iter(pending_logins)).drop("too many connections have not logged in")
@@ -98,12 +98,12 @@ class KafkaServer:
         self._all_closed.clear()
 
     def note_login(self, connection: Connection) -> None:
-        """See ``Port``."""
+        """Stop counting a connection among those that must still log in."""
         self._pending_logins.pop(connection, None)
         self._limiter.remove(connection)
 
     def forget(self, connection: Connection) -> None:
-        """See ``Port``."""
+        """Remove a connection that has closed."""
         self._connections.pop(connection, None)
         self._pending_logins.pop(connection, None)
         self._limiter.remove(connection)
@@ -113,7 +113,7 @@ class KafkaServer:
             self._all_closed.set()
 
     def drop_largest(self) -> None:
-        """See ``Port``."""
+        """Drop the connection that holds the most memory."""
         largest = max(self._connections, key=lambda connection: connection.held_bytes)
         largest.drop(
             f"Kafka connections hold more than {self.limits.held_bytes_max} bytes of memory, "
@@ -140,7 +140,7 @@ class KafkaMetrics(Collector):
         self._servers = servers
 
     def collect(self) -> Iterator[Metric]:
-        """See ``Collector``."""
+        """Yield the metrics of the Kafka port."""
         yield GaugeMetricFamily(
             "millstream_kafka_connections",
             "Connections to the Kafka port.",

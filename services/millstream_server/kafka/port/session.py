@@ -40,7 +40,7 @@ class Client(Protocol):
         """Serve the next requests as this user, or anonymously."""
 
     def refuse(self, reason: str) -> None:
-        """See ``Carrier``."""
+        """Log the reason, stop reading, and close after the pending responses."""
 
 
 class Session:

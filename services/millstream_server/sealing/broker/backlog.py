@@ -1,8 +1,17 @@
 """The records that wait to be sealed, and whether sealing is stuck, without I/O."""
 
+from typing import NamedTuple
+
 # Sealing is stuck if records are overdue by this time, and the backlog then does not shrink within
 # the same time. An old backlog alone is normal after an upgrade.
 _PATIENCE_MS = 15 * 60_000
+
+
+class _Baseline(NamedTuple):
+    """The size with which an overdue backlog is compared next, and its monotonic time."""
+
+    time_ms: int
+    size_bytes: int
 
 
 class SealBacklog:
@@ -14,8 +23,7 @@ class SealBacklog:
         self.age_ms = 0
         # Empty unless sealing is stuck. It names no topic, because not every user may see them.
         self.stuck_reason = ""
-        # The monotonic time and the size with which an overdue backlog is compared next.
-        self._baseline: tuple[int, int] | None = None
+        self._baseline: _Baseline | None = None
         self._is_stalled = False
 
     def update(self, size_bytes: int, age_ms: int, failure: str, now_ms: int) -> None:
@@ -23,9 +31,11 @@ class SealBacklog:
         self.size_bytes, self.age_ms = size_bytes, age_ms
         if age_ms < self._seal_ms + _PATIENCE_MS:
             self._baseline, self._is_stalled = None, False
-        elif self._baseline is None or now_ms - self._baseline[0] >= _PATIENCE_MS:
-            self._is_stalled = self._baseline is not None and size_bytes >= self._baseline[1]
-            self._baseline = now_ms, size_bytes
+        elif self._baseline is None or now_ms - self._baseline.time_ms >= _PATIENCE_MS:
+            self._is_stalled = (
+                self._baseline is not None and size_bytes >= self._baseline.size_bytes
+            )
+            self._baseline = _Baseline(now_ms, size_bytes)
         self.stuck_reason = failure
         if self._is_stalled and not failure:
             self.stuck_reason = (

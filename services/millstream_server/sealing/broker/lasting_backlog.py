@@ -17,7 +17,7 @@ _SAMPLE_MS = 5 * 60_000
 _PERIODS = 6
 
 
-class _Sizes(NamedTuple):
+class _BacklogSizes(NamedTuple):
     """The backlog of each log, and that of the broker."""
 
     by_log: Mapping[LogKey, int] = {}
@@ -26,11 +26,11 @@ class _Sizes(NamedTuple):
     def of(self, key: LogKey) -> int:
         return self.by_log.get(key, 0)
 
-    def at_most(self, other: "_Sizes") -> "_Sizes":
+    def at_most(self, other: "_BacklogSizes") -> "_BacklogSizes":
         by_log = {
             key: low for key, size in self.by_log.items() if (low := min(size, other.of(key)))
         }
-        return _Sizes(by_log, min(self.total, other.total))
+        return _BacklogSizes(by_log, min(self.total, other.total))
 
 
 class LastingBacklog:
@@ -38,10 +38,10 @@ class LastingBacklog:
 
     def __init__(self) -> None:
         # The lowest sizes in each period, and the sizes and the time when the last period began.
-        self._lows = deque([_Sizes()], maxlen=_PERIODS)
-        self._sample = _Sizes()
+        self._lows = deque([_BacklogSizes()], maxlen=_PERIODS)
+        self._sample = _BacklogSizes()
         self._sampled_ms = -_SAMPLE_MS
-        self._lasting = _Sizes()
+        self._lasting = _BacklogSizes()
         # Until when the logs that were unsealed may wait for their compaction.
         self._unsealed_until_ms: dict[LogKey, int] = {}
 
@@ -56,7 +56,7 @@ class LastingBacklog:
 
     def update(self, sizes: Mapping[LogKey, int], now_ms: int) -> None:
         """Record the current backlogs. A missing log has none."""
-        current = _Sizes(sizes, sum(sizes.values()))
+        current = _BacklogSizes(sizes, sum(sizes.values()))
         self._lows[-1] = self._lows[-1].at_most(current)
         self._lasting = self._lasting.at_most(current)
         if now_ms - self._sampled_ms >= _SAMPLE_MS:
@@ -69,13 +69,13 @@ class LastingBacklog:
             key: until_ms for key, until_ms in self._unsealed_until_ms.items() if until_ms > now_ms
         }
 
-    def _lasting_part(self, current: _Sizes) -> _Sizes:
-        lowest = reduce(_Sizes.at_most, self._lows)
+    def _lasting_part(self, current: _BacklogSizes) -> _BacklogSizes:
+        lowest = reduce(_BacklogSizes.at_most, self._lows)
         by_log = {
             key: size if current.of(key) >= self._sample.of(key) else self._lasting.of(key)
             for key, size in lowest.by_log.items()
         }
-        return _Sizes(by_log, lowest.total)
+        return _BacklogSizes(by_log, lowest.total)
 
     def note_unsealing(self, key: LogKey, now_ms: int) -> None:
         """Record that a segment is about to grow, because its topic has become compacted."""

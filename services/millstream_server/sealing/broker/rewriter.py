@@ -1,4 +1,10 @@
-"""Runs the steps of one roll or rewrite on the threads and in the worker process."""
+"""Runs the steps of one roll or rewrite on the threads and in the worker process.
+
+For example, to seal a rolled segment, a thread begins the rewrite, the worker writes the Parquet
+file and its index, the thread opens the result, and the writer thread swaps it into the log. The
+old and the new files exist together for a while, so the free space is checked before and during the
+job.
+"""
 
 import asyncio
 from collections.abc import Callable

@@ -12,7 +12,7 @@ QUIET_MS_PARTS = 20
 _QUIET_BYTES_PARTS = 32
 # One in this many rewrites is the one that has waited longest, so that merges cannot starve.
 _OLDEST_EVERY = 8
-# The delay before a retry doubles this many times, by default from a second to about a minute.
+# After this many consecutive failures, the health check reports a rewrite.
 _PERSISTENT_FAILURES = 3
 
 
@@ -22,7 +22,10 @@ class TailWatcher:
     __slots__ = ("_base_offset", "_began_ms", "_grew_ms", "_size_bytes")
 
     def __init__(self) -> None:
-        self._base_offset = self._size_bytes = self._began_ms = self._grew_ms = 0
+        self._base_offset = 0
+        self._size_bytes = 0
+        self._began_ms = 0
+        self._grew_ms = 0
 
     def observe(self, base_offset: int, size_bytes: int, now_ms: int) -> None:
         """Record the current state of the active segment."""

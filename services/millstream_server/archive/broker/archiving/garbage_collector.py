@@ -1,4 +1,10 @@
-"""Deletes the objects that a partition no longer needs. ``archive/garbage.py`` has the rules."""
+"""Deletes the objects that a partition no longer needs. ``archive/garbage.py`` has the rules.
+
+There are two kinds of garbage. If head 8 replaces three segments with a merged one, it lists their
+objects as *superseded*. If a leader crashes between an upload and its commit, no head lists the
+objects, and only a listing of the folder finds them. Both kinds are deleted after a grace period,
+because a reader may still be using an older head.
+"""
 
 from collections.abc import Iterable, Set
 from itertools import chain

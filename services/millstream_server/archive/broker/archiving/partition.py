@@ -1,4 +1,10 @@
-"""Runs the archiving of one partition during one leader epoch."""
+"""Runs the archiving of one partition during one leader epoch.
+
+The work consists of *steps*, such as uploading and trimming, each with the methods ``is_due`` and
+``run``. For example, when retention has raised the log start offset, the trimmer becomes due and
+commits a shorter manifest, whose garbage makes the collector due a grace period later. To add a
+kind of work, write such a class and list it in ``PartitionArchiver._begin``.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -32,7 +38,7 @@ from millstream_server.storage.model.errors import LogGoneError, StorageError
 _log = structlog.get_logger()
 
 
-class _Step(NamedTuple):
+class _ArchivingStep(NamedTuple):
     """A kind of work. Each backs off by itself, so that a failing trim does not stop uploads."""
 
     name: str
@@ -57,22 +63,24 @@ class PartitionArchiver:
         self._conflict = ""
         # Unlike a conflict, a lost manifest lets the steps retry, because it may be restored.
         self._loss = ""
-        self._uploading = uploading = SegmentUploader(manifest)
-        retention, trimming = ArchiveRetention(manifest), ManifestTrimmer(manifest)
-        self._erasing = SegmentEraser(manifest)
-        collecting, restoring = ArchiveGarbageCollector(manifest), HistoryUploader(manifest)
-        repairing = SegmentRepairer(manifest)
+        self._uploader = SegmentUploader(manifest)
+        self._eraser = SegmentEraser(manifest)
+        retention = ArchiveRetention(manifest)
+        trimmer = ManifestTrimmer(manifest)
+        collector = ArchiveGarbageCollector(manifest)
+        history = HistoryUploader(manifest)
+        repairer = SegmentRepairer(manifest)
         steps = (
             ("publishing", self._is_publishing_due, self._publish),
-            ("restoring", restoring.is_due, restoring.run),
-            ("repairing", repairing.is_due, repairing.run),
-            ("uploading", uploading.is_due, uploading.run),
+            ("restoring", history.is_due, history.run),
+            ("repairing", repairer.is_due, repairer.run),
+            ("uploading", self._uploader.is_due, self._uploader.run),
             ("retention", retention.is_due, retention.run),
-            ("trimming", trimming.is_due, trimming.run),
-            ("deleting unused objects", collecting.is_due, collecting.run),
+            ("trimming", trimmer.is_due, trimmer.run),
+            ("deleting unused objects", collector.is_due, collector.run),
         )
         self._steps = tuple(
-            _Step(name, is_due, run, Backoff(self._context.interval_ms))
+            _ArchivingStep(name, is_due, run, Backoff(self._context.interval_ms))
             for name, is_due, run in steps
         )
 
@@ -93,7 +101,7 @@ class PartitionArchiver:
         is_tiered = self._replica.settings.tiering
         if reason := manifest.contradiction():
             self._stop(reason)
-        self._uploading.observe(now_ms)
+        self._uploader.observe(now_ms)
         if not any(step.retry.reason for step in self._steps):
             self._loss = ""
         errors = [str(context.archive.problem or ""), *(step.retry.reason for step in self._steps)]
@@ -103,8 +111,8 @@ class PartitionArchiver:
             archived_bytes=pointer.size_bytes if pointer else 0,
             archived_end_offset=pointer.end_offset if pointer else 0,
             backlog_bytes=log.retention.bytes_from(manifest.next_offset, None) if is_tiered else 0,
-            backlog_ms=self._uploading.appended.age_ms(now_ms) if is_tiered else 0,
-            overdue_ms=self._uploading.overdue.age_ms(now_ms),
+            backlog_ms=self._uploader.appended.age_ms(now_ms) if is_tiered else 0,
+            overdue_ms=self._uploader.overdue.age_ms(now_ms),
             is_paused=self._replica.settings.uploads_paused,
             stores_deleted_records=manifest.stores_deleted_records,
             error=next(filter(None, errors), ""),
@@ -121,7 +129,7 @@ class PartitionArchiver:
     def _may_work(self) -> bool:
         return not self._conflict and self._context.archive.usable and self.manifest.is_led
 
-    def _is_due(self, step: _Step) -> bool:
+    def _is_due(self, step: _ArchivingStep) -> bool:
         now_ms = self._context.clock.monotonic_ms()
         if step is not self._steps[0] and not self.manifest.is_published:
             return False
@@ -141,7 +149,7 @@ class PartitionArchiver:
                         if self._may_work() and self._is_due(step):
                             await self._run(step)
 
-    async def _run(self, step: _Step) -> None:
+    async def _run(self, step: _ArchivingStep) -> None:
         try:
             await step.run()
         except ConflictError as error:
@@ -183,18 +191,18 @@ class PartitionArchiver:
         return result
 
     async def erase(self, erased: ErasedOffsets, only_set_aside: ErasedOffsets) -> bool:
-        """See ``Archiver.erase``."""
+        """Trim the manifest, and remove erased records from the archived segments. Return True if
+        a segment had any. Raises ServiceError."""
         async with self._working, self._context.turns:
             try:
                 if self._conflict:
                     raise ConflictError(self._conflict)
                 await self._publish()
-                self._uploading.forget_uploads()
-                if (trimming := ManifestTrimmer(self.manifest)).is_due(
-                    self._context.clock.monotonic_ms()
-                ):
-                    await trimming.run()
-                return await self._erasing.run(erased, only_set_aside)
+                self._uploader.forget_uploads()
+                trimmer = ManifestTrimmer(self.manifest)
+                if trimmer.is_due(self._context.clock.monotonic_ms()):
+                    await trimmer.run()
+                return await self._eraser.run(erased, only_set_aside)
             except ConflictError as error:
                 self._stop(str(error))
                 command = f"millstream topic resume-archiving {self._replica.state.topic}"

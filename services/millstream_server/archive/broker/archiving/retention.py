@@ -8,7 +8,7 @@ from millstream_server.storage.model.config import LogConfig
 
 
 class ArchiveRetention:
-    """Raises the log start offset, which ``Trimming`` then applies to the manifest."""
+    """Raises the log start offset, which ``ManifestTrimmer`` then applies to the manifest."""
 
     def __init__(self, manifest: LedManifest) -> None:
         self._manifest = manifest

@@ -1,4 +1,10 @@
-"""Removes the records of an erasure from the archive of a partition."""
+"""Removes the records of an erasure from the archive of a partition.
+
+For example, to erase offset 120 from the segment with offsets 100 to 199, the leader downloads the
+segment, uploads it again without that record, and commits the new entry. It then deletes the old
+objects without the usual grace period, unless a backup pins them. Segments that a conflict has set
+aside are rewritten in the same way.
+"""
 
 from functools import partial
 

@@ -1,7 +1,11 @@
-"""Uploads a partition's sealed segments, and replaces archived segments with merged ones."""
+"""Uploads a partition's sealed segments, and replaces archived segments with merged ones.
 
-from millstream_server.archive.broker.rules.timers import ArrivalTimes
-from millstream_server.archive.broker.rules.uploads import upload_start
+Small sealed segments are merged on the disk, but their records must not wait for that. For example,
+a quiet partition uploads the offsets 0 to 99, and later 100 to 149. Once the log has merged them
+into one segment with the offsets 0 to 149, that segment is uploaded too, and replaces both entries.
+"""
+
+from millstream_server.archive.broker.rules.uploads import ArrivalTimes, upload_start
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
 from millstream_server.archive.manifests.changes import Change

@@ -199,7 +199,8 @@ def _affected(
     found = _AffectedPartitions(counted(len(faults), "partition") + names, list(faults.values()))
     if not visible:
         return found
-    return found._replace(topic=visible[0][0], first=faults[visible[0]])
+    topic, number = visible[0]
+    return found._replace(topic=topic, first=faults[topic, number])
 
 
 def _ids_by(

@@ -55,7 +55,8 @@ class PieceDownloader:
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def prepare(self, replica: Replica, offset: int) -> bool:
-        """See ``Reader.prepare``."""
+        """Return True if the piece at an offset is ready. Otherwise download it, and then notify
+        the replica's readers. Raises ServiceError if that has just failed."""
         key = replica.log.key
         if (failure := self._failures.get((key, offset))) is not None:
             raise replica.read_error(failure)

@@ -40,7 +40,8 @@ def beginning_at(frames: bytes, offset: int) -> bytes:
     if header.base_offset == offset:
         return frames
     rest = frames[len(frame(batch)) :]
-    header = parse_header(batch := trimmed(batch, header, offset)[-1])
+    batch = trimmed(batch, header, offset)[-1]
+    header = parse_header(batch)
     if header.base_offset < offset:
         part = header_for(header, offset, header.next_offset)
         if header.record_count:

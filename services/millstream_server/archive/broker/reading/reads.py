@@ -1,6 +1,6 @@
 """Reads archived records by offset, in the way that sealed ones are read: a read returns rebuilt
-batches from memory, or asks ``Filling`` for them and runs again. No thread waits for the archive.
-"""
+batches from memory, or asks ``SpanFiller`` for them and runs again. No thread waits for the
+archive."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -111,7 +111,8 @@ class ArchivedReads:
         return sorted(found, key=attrgetter("marker_offset"))
 
     def prepare(self, replica: Replica, offset: int) -> bool:
-        """See ``Reader.prepare``."""
+        """Return True if the records at an offset are in memory or downloaded, and otherwise begin
+        to download them. Raises ServiceError if that has just failed."""
         is_filled = self._spans.find(_span_name(replica.log), offset) is not None
         return is_filled or self._downloads.prepare(replica, offset)
 

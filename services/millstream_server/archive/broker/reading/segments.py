@@ -89,9 +89,8 @@ class ArchivedSegments:
             newest_ms = max(entry.max_timestamp_ms, entry.append_timestamp_ms)
             piece = Piece(offsets.start, offsets.stop, newest_ms, (0, 0), (0, 0))
             return OpenSegment(listing, entry, (piece,), await listing.aborted(entry))
-        if (
-            key := (listing.key.topic_id, listing.folder.key(entry.outline.name))
-        ) not in self._divided:
+        key = listing.key.topic_id, listing.folder.key(entry.outline.name)
+        if key not in self._divided:
             self._divided[key] = await self._divide(listing, entry, log_append_time)
         self._divided.move_to_end(key)
         if len(self._divided) > _OPEN_SEGMENTS_MAX:
@@ -200,7 +199,8 @@ class ArchivedSegments:
             while True:
                 await listing.store.wait(lease.load(missing))
                 job = job_for(lease.view(outline.file), lease.view(parquet.file))
-                match result := await run_with_retries(self._context.sealing.fills, job):
+                result = await run_with_retries(self._context.sealing.fills, job)
+                match result:
                     case NotCached():
                         missing = [result.missing, *needed]
                     case Failed(kind=FailureKind.CORRUPT):

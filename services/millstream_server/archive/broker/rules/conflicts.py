@@ -1,4 +1,9 @@
-"""Detects that the archive holds another history than this cluster's log."""
+"""Detects that the archive holds another history than this cluster's log.
+
+Two logs that have the same leader epoch at an offset are equal up to it (KIP-101). For example, if
+the archive's last record is offset 199 of epoch 3, but the leader has epoch 4 at that offset, an
+unclean election has replaced records that were already archived.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

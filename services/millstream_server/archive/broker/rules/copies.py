@@ -1,4 +1,11 @@
-"""Distinguishes the presences of a running copy of the cluster from stale ones, without I/O."""
+"""Distinguishes the presences of a running copy of the cluster from stale ones, without I/O.
+
+Every broker process keeps rewriting an object of its own in the archive, its *presence*. Suppose
+that an operator starts a second cluster from a snapshot of the disks. Each cluster then finds
+presences that none of its brokers writes. One that keeps changing proves a running copy, whose
+objects must not be deleted. One that stays unchanged for a grace period was left by a process that
+has exited.
+"""
 
 from collections.abc import Mapping, Set
 
@@ -45,7 +52,8 @@ class ClusterCopyDetector:
         before, self._watched = self._watched, {}
         self.sightings += any(before[name].is_suspect for name in before.keys() - found.keys())
         for name, presence in found.items():
-            watched = old = before.get(name)
+            old = before.get(name)
+            watched = old
             if watched is None or watched.presence != presence:
                 is_suspect = old is not None or name not in self.members
                 watched = _WatchedPresence(presence, self._now_ms, is_suspect, name in registered)
@@ -64,7 +72,11 @@ class ClusterCopyDetector:
     @property
     def running(self) -> str:
         """The address of a broker that ran in a copy within the grace period, or ``""``."""
-        copies = (w for w in self._watched.values() if w.is_copy and not self._is_stale(w))
+        copies = (
+            watched
+            for watched in self._watched.values()
+            if watched.is_copy and not self._is_stale(watched)
+        )
         return min((watched.presence.address for watched in copies), default="")
 
     def are_quiet_for(self, duration_ms: int) -> bool:

@@ -1,6 +1,9 @@
-"""Decides which part of a sealed segment is uploaded."""
+"""Decides which part of a sealed segment is uploaded, and measures how long records have waited."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
+
+_ARRIVALS_MAX = 64
 
 
 def upload_start(local: range, archived: Sequence[range], end_offset: int) -> int | None:
@@ -16,3 +19,43 @@ def upload_start(local: range, archived: Sequence[range], end_offset: int) -> in
     if len(covered) > 1 and covered[-1].stop == local.stop:
         return covered[0].start
     return None
+
+
+class _Arrival(NamedTuple):
+    """The records just below ``end_offset`` have waited since ``time_ms``."""
+
+    end_offset: int
+    time_ms: int
+
+
+class ArrivalTimes:
+    """Remembers when a growing end offset passed the records that are not archived yet. Times are
+    monotonic."""
+
+    __slots__ = ("_arrivals",)
+
+    def __init__(self) -> None:
+        self._arrivals: list[_Arrival] = []
+
+    def observe(self, archived_end: int, end_offset: int, now_ms: int) -> None:
+        """Record that the records between two offsets are waiting."""
+        arrivals = self._arrivals
+        while arrivals and arrivals[0].end_offset <= archived_end:
+            del arrivals[0]
+        if end_offset > (arrivals[-1].end_offset if arrivals else archived_end):
+            arrivals.append(_Arrival(end_offset, now_ms))
+        if len(arrivals) > _ARRIVALS_MAX:
+            self._join_closest()
+
+    def _join_closest(self) -> None:
+        """Join two neighbours, which overestimates the age of the later records slightly."""
+        arrivals = self._arrivals
+        index = min(
+            range(len(arrivals) - 2), key=lambda at: arrivals[at + 2].time_ms - arrivals[at].time_ms
+        )
+        joined = _Arrival(arrivals[index + 1].end_offset, arrivals[index].time_ms)
+        arrivals[index : index + 2] = [joined]
+
+    def age_ms(self, now_ms: int) -> int:
+        """Return how long the oldest record has waited, or 0 if there is none."""
+        return now_ms - self._arrivals[0].time_ms if self._arrivals else 0

@@ -1,12 +1,17 @@
 """Commits the manifest pointers of a broker's partitions, in batches."""
 
 import asyncio
+from typing import NamedTuple
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.cluster.archive_calls import PointerCommit, commit_pointers
 
-_Waiting = tuple[PointerCommit, asyncio.Future[ServiceError | None]]
+
+class _PendingCommit(NamedTuple):
+    commit: PointerCommit
+    #: The rejection, or None once the image has the pointer.
+    result: asyncio.Future[ServiceError | None]
 
 
 class PointerCommitter:
@@ -15,7 +20,7 @@ class PointerCommitter:
     def __init__(self, context: BrokerContext, retry_ms: int) -> None:
         self._context = context
         self._retry_ms = retry_ms
-        self._waiting: dict[tuple[bytes, int], _Waiting] = {}
+        self._waiting: dict[tuple[bytes, int], _PendingCommit] = {}
         self._has_waiting = asyncio.Event()
         # Why the current request is being retried.
         self.error = ""
@@ -24,9 +29,10 @@ class PointerCommitter:
         """Wait until this node's image has the pointer. Raises ServiceError if it was rejected."""
         result: asyncio.Future[ServiceError | None] = asyncio.get_running_loop().create_future()
         key = commit.topic_id, commit.partition
-        if (former := self._waiting.get(key)) and not former[1].done():
-            former[1].set_result(ServiceError(Reason.NOT_LEADER, "the leader epoch is over"))
-        self._waiting[key] = commit, result
+        former = self._waiting.get(key)
+        if former is not None and not former.result.done():
+            former.result.set_result(ServiceError(Reason.NOT_LEADER, "the leader epoch is over"))
+        self._waiting[key] = _PendingCommit(commit, result)
         self._has_waiting.set()
         if error := await result:
             raise error
@@ -37,10 +43,10 @@ class PointerCommitter:
             await self._has_waiting.wait()
             self._has_waiting.clear()
             batch, self._waiting = list(self._waiting.values()), {}
-            errors = await self._send([commit for commit, _ in batch])
-            for (_, result), error in zip(batch, errors, strict=True):
-                if not result.done():
-                    result.set_result(error)
+            errors = await self._send([pending.commit for pending in batch])
+            for pending, error in zip(batch, errors, strict=True):
+                if not pending.result.done():
+                    pending.result.set_result(error)
 
     async def _send(self, commits: list[PointerCommit]) -> list[ServiceError | None]:
         """Retry until the outcome is known, so that a lost response causes no second upload."""

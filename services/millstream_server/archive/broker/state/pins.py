@@ -1,4 +1,10 @@
-"""Finds the objects of the archive that the continuous backup needs."""
+"""Finds the objects of the archive that the continuous backup needs.
+
+A backup point refers to archived segments instead of copying them. For example, retention may drop
+a segment from the archive's manifest while the newest point still lists it. The point then *pins*
+the segment's objects, and the garbage collector skips them until a later point no longer needs
+them.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

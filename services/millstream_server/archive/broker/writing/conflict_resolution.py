@@ -1,4 +1,10 @@
-"""Resolves a conflict between a log and the archive in favor of the log, at an operator's order."""
+"""Resolves a conflict between a log and the archive in favor of the log, at an operator's order.
+
+For example, the archive ends at offset 200, but after an unclean election the log has other records
+from offset 150 on. The archived segments below 150 stay in the manifest. The later ones are set
+aside rather than deleted, because they may be the only copy of their records, and uploads continue
+with the log's records.
+"""
 
 from itertools import groupby
 

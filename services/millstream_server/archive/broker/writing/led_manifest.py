@@ -1,4 +1,14 @@
-"""Changes the manifest of one partition during one leader epoch."""
+"""Changes the manifest of one partition during one leader epoch.
+
+Objects never change, so each change writes a new head. For example, to add a segment to head 7, the
+leader uploads the segment and then head 8, and asks the controller to move the partition's pointer
+from 7 to 8. The controller rejects this *commit* if the pointer or the leader has changed, which
+fences a deposed leader. Only then does the leader *publish* head 8, by copying it to the folder
+that SQL engines read.
+
+A published head that this cluster has not committed is therefore evidence of another writer, and
+raises ConflictError.
+"""
 
 from collections.abc import AsyncIterator
 

@@ -1,4 +1,9 @@
-"""Rebuilds a manifest whose head or page is lost, from the heads and pages that remain."""
+"""Rebuilds a manifest whose head or page is lost, from the heads and pages that remain.
+
+For example, if head 9 and its published copy are lost, but head 8 has not been deleted yet, the
+entries of head 8 are still valid. The substitute lists the longest run of such entries that agrees
+with the log. Segments that no remaining head or page describes are set aside by name.
+"""
 
 from contextlib import suppress
 

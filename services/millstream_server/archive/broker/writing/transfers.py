@@ -1,4 +1,10 @@
-"""Creates archived segments: from a local segment, or from a part of an archived one."""
+"""Creates archived segments: from a local segment, or from a part of an archived one.
+
+A whole local segment is uploaded as it is. Anything else goes through temporary files: for example,
+a trim at offset 150 downloads the segment with the offsets 100 to 199, has the sealing worker
+rewrite it from 150 on, and uploads the result under new names. The worker verifies every file
+before its upload.
+"""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing, suppress
@@ -63,7 +69,8 @@ class ArchivedSegmentRewriter:
     ) -> ArchivedSegment:
         """Return a copy without the erased records, or the segment itself if it has none."""
         offsets = segment.base_offset, segment.end_offset
-        if not (erased := erased.overlapping(*offsets)):
+        erased = erased.overlapping(*offsets)
+        if not erased:
             return segment
         return await self.copy_part(segment, range(*offsets), stem, erased)
 
@@ -187,7 +194,8 @@ class ArchivedSegmentRewriter:
             old = [(batch, placed.header) for placed, batch in read_batches(file, 0, file.size())]
             file.truncate(0)
             file.write(0, (b"".join(map(frame, batches_below(old, end_offset))),))
-        return old[0][1].base_offset
+        _, first_header = old[0]
+        return first_header.base_offset
 
 
 class SegmentTransfers(ArchivedSegmentRewriter):

@@ -1,4 +1,10 @@
-"""Decides when the continuous backup takes a point, finishes an erasure and collects garbage."""
+"""Decides when the continuous backup takes a point, finishes an erasure and collects garbage.
+
+A *round* takes one point. The driver publishes the committed point if its predecessor failed to,
+takes a cut, has every leader copy its new records, and commits and publishes the result. Rounds
+begin at every ``backup.interval.ms``, and on request: for example, `millstream backup` calls
+``run_now`` on any broker, which passes the request to the driving one.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -65,9 +71,9 @@ class BackupDriver:
     def _resign(self) -> None:
         self._next: NextPoint | None = None
         self._published: BackupCommit | None = None
-        self._rounds = Backoff(_RETRY_MS)
-        self._erasing = Backoff(_RETRY_MS)
-        self._collecting = Backoff(_RETRY_MS)
+        self._round_backoff = Backoff(_RETRY_MS)
+        self._erasure_backoff = Backoff(_RETRY_MS)
+        self._cleanup_backoff = Backoff(_RETRY_MS)
         self._skipped = ""
         self._defect = ""
         self._lost_point = ""
@@ -84,7 +90,8 @@ class BackupDriver:
     async def request_round(self, lost_keys: Sequence[str], *, force: bool) -> None:
         """Like ``run_now``, but fail unless this broker drives the rounds."""
         self._lost_keys += lost_keys
-        self._requests.append(request := asyncio.get_running_loop().create_future())
+        request = asyncio.get_running_loop().create_future()
+        self._requests.append(request)
         if force:
             self._forcing.append(request)
         self._is_requested.set()
@@ -126,13 +133,13 @@ class BackupDriver:
         if not self._is_driving:
             self._resign()
             self._respond(count, ServiceError(Reason.UNAVAILABLE, "no broker can drive it yet"))
-        elif count or now_ms >= self._rounds.retry_at_ms:
+        elif count or now_ms >= self._round_backoff.retry_at_ms:
             if count or self._is_round_due(now_ms):
-                self._respond(count, await self._attempt(self._rounds, self._take_point))
+                self._respond(count, await self._attempt(self._round_backoff, self._take_point))
             elif self._published != self._schedule.commit:
-                await self._attempt(self._rounds, self._publish)
-        if self._is_driving and now_ms >= self._erasing.retry_at_ms:
-            await self._attempt(self._erasing, self._finish_erasures)
+                await self._attempt(self._round_backoff, self._publish)
+        if self._is_driving and now_ms >= self._erasure_backoff.retry_at_ms:
+            await self._attempt(self._erasure_backoff, self._finish_erasures)
         self._report()
 
     def _observe(self) -> None:
@@ -164,7 +171,7 @@ class BackupDriver:
         failure = None
         try:
             await work()
-        except DeletionsSuspendedError:  # ``Presences`` reports a copy of the cluster.
+        except DeletionsSuspendedError:  # ``PresenceMonitor`` reports a copy of the cluster.
             retry.fail("", self._clock.monotonic_ms())
         except Exception as error:  # noqa: BLE001 - no failure may stop the backups for good
             reason = reason_of(error)
@@ -180,9 +187,9 @@ class BackupDriver:
         return failure
 
     def _report(self) -> None:
-        failure = self._rounds.reason or self._erasing.reason
+        failure = self._round_backoff.reason or self._erasure_backoff.reason
         self._progress.error = failure or self._lost_point or self._skipped or self._defect
-        self._progress.cleanup_error = self._collecting.reason
+        self._progress.cleanup_error = self._cleanup_backoff.reason
 
     async def _take_point(self) -> None:
         lost_keys, self._lost_keys = self._lost_keys, []
@@ -231,7 +238,8 @@ class BackupDriver:
         applied = erasures_to_purge(self._cluster.image.backups)
         if applied:
             self._next = None  # The purge may delete the objects of its failed attempts.
-            await purge(self._context, sorted({key for e in applied for key in e.topic_ids}))
+            topic_ids = {topic_id for erasure in applied for topic_id in erasure.topic_ids}
+            await purge(self._context, sorted(topic_ids))
             await report_backup_erased(self._cluster, applied[-1].number)
 
     async def _collect(self) -> None:
@@ -239,5 +247,5 @@ class BackupDriver:
         while True:
             await asyncio.sleep(self._context.interval_ms / 1000)
             # A failing round reports the cause that would also fail the scan.
-            if self._is_driving and not self._rounds.reason and collector.is_due():
-                await self._attempt(self._collecting, collector.run)
+            if self._is_driving and not self._round_backoff.reason and collector.is_due():
+                await self._attempt(self._cleanup_backoff, collector.run)

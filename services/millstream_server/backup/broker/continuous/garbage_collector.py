@@ -62,7 +62,8 @@ class BackupGarbageCollector:
         now_ms = context.clock.monotonic_ms()
         self._next_ms = now_ms + self._period_ms
         self._garbage.observe(keys, now_ms)
-        await _delete(context, due := self._garbage.due(now_ms))
+        due = self._garbage.due(now_ms)
+        await _delete(context, due)
         self._garbage.remove(due)
         self._clean_at = "" if keys or sources else commit.point.name
 

@@ -1,4 +1,9 @@
-"""Takes and commits the successor of one point."""
+"""Takes and commits the successor of one point.
+
+For example, point 8 follows point 7. The round writes its manifests and the point under the
+sequence number 8, and the controller accepts the commit only while 7 is still the committed point.
+If two brokers drive at once, one of them therefore fails, and its objects become garbage.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,10 @@
-"""A leader's log as of a cut."""
+"""A leader's log as of a cut.
+
+A capture copies no records. It remembers the end offset, the epochs and the producers, and reads
+from the live log later. For example, a log that was captured at offset 500 may grow to 900 during
+the backup, whose reads still stop at 500. A read raises TrimmedError if retention has deleted its
+records since, and ServiceError if the log was truncated.
+"""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager, suppress

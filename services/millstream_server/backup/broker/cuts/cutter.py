@@ -1,4 +1,10 @@
-"""Takes a cut of the whole cluster. Any broker can do this."""
+"""Takes a cut of the whole cluster. Any broker can do this.
+
+A *cut* fixes the end offset up to which a backup copies each log. A *final* cut is also consistent.
+For example, if a transaction has written to two partitions, a restore must not find its commit
+marker in one and miss it in the other. The transaction coordinators therefore hold back commits
+while the leaders capture their logs.
+"""
 
 import asyncio
 from collections.abc import Sequence

@@ -157,7 +157,8 @@ class HistoryCopier:
     async def _prepend(self, name: SegmentName, parts: Sequence[_MissingPart]) -> None:
         log, aborted = self._log, [each for part in parts for each in part.aborted]
         older = await self._offload(partial(load_segment, log, name, self._paths))
-        if older.segment.tail.next_offset != (end_offset := parts[0].offsets.stop):
+        end_offset = parts[0].offsets.stop
+        if older.segment.tail.next_offset != end_offset:
             raise StorageError(f"no batch of the backup ends at offset {end_offset}")
         try:
             await run_on_writer(self._context.writer, log, partial(prepend, log, older, aborted))

@@ -174,7 +174,8 @@ class ReplicaRestorer:
         clock, due_ms = self._context.clock, 0
         while self._tasks:
             await asyncio.sleep(_CHECK_S)
-            if is_due := clock.monotonic_ms() >= due_ms:
+            is_due = clock.monotonic_ms() >= due_ms
+            if is_due:
                 due_ms = clock.monotonic_ms() + _PROGRESS_MS
             async with self._reporting:
                 with suppress(ServiceError):  # The image still lacks them, so they are sent again.

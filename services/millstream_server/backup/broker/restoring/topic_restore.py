@@ -32,8 +32,9 @@ async def restore_topic(
     try:
         if not request.url:
             if own := await _continuous_backup(context):
-                if not url or single_topic.has_records(own[1].point, request.topic):
-                    return await _restore(context, request, caller, *own, [])
+                archive_store, found = own
+                if not url or single_topic.has_records(found.point, request.topic):
+                    return await _restore(context, request, caller, archive_store, found, [])
                 missing = f"the continuous backup has no topic {request.topic[:250]!r}, and "
             elif not url:
                 raise points.NoSingleBackupError(

@@ -38,7 +38,7 @@ ALLOWED_FUNCTIONS = {
     # These functions fill in the response field that reports the high watermark.
     "broker/pushing/push_queue.py": {"progress_unknown", "take_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
-    "kafka/partitions/fetching.py": {"_set_offsets"},
+    "kafka/partitions/fetch_handler.py": {"_set_offsets"},
     "broker/monitoring/own_usage.py": {"_describe"},
     "broker/monitoring/topic_usage.py": {"_usage", "_describe_partition"},
     # The disk limit deletes only committed records.

@@ -12,7 +12,7 @@ import pytest
 from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.admin import deletions, offsets
+from millstream_server.broker.admin import offsets
 from millstream_server.broker.state.followers import Followers
 from millstream_server.storage.checkpoints.offset_checkpoint import OffsetCheckpoint
 from millstream_server.storage.log.log import Log
@@ -278,7 +278,7 @@ async def test_a_deletion_says_which_replica_still_has_the_records(
         return delete(log, offset)
 
     monkeypatch.setattr(Log, "delete_before", refuse)
-    monkeypatch.setattr(deletions, "_LIMIT_MS", 100)
+    monkeypatch.setattr(offsets, "_DELETION_WAIT_MS", 100)
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=1)
     response = await nodes[0].stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     result = response.results[0]
@@ -380,7 +380,7 @@ async def test_a_new_leader_does_not_answer_for_replicas_that_it_has_not_heard_o
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(deletions, "_LIMIT_MS", 200)
+    monkeypatch.setattr(offsets, "_DELETION_WAIT_MS", 200)
     await three_everywhere(nodes)
     await nodes[0].stop()  # it stays in the ISR
     metadata.change_partition("logs", 0, leader_id=2, leader_epoch=2)
@@ -418,7 +418,7 @@ async def test_a_leader_that_is_replaced_while_it_deletes_does_not_say_that_it_i
 async def test_a_follower_that_deleted_more_by_its_own_clock_holds_nothing_up(
     nodes: list[BrokerNode], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(deletions, "_LIMIT_MS", 500)
+    monkeypatch.setattr(offsets, "_DELETION_WAIT_MS", 500)
     await three_everywhere(nodes)
     await asyncio.to_thread(nodes[1].replica("logs").log.delete_before, 2)
     assert await deleted(nodes[0], 2) == ""
@@ -427,7 +427,7 @@ async def test_a_follower_that_deleted_more_by_its_own_clock_holds_nothing_up(
 async def test_a_follower_deletes_once_it_has_room_again(
     nodes: list[BrokerNode], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(deletions, "_LIMIT_MS", 1000)
+    monkeypatch.setattr(offsets, "_DELETION_WAIT_MS", 1000)
     await three_everywhere(nodes)
     delete, follower, refused = Log.delete_before, nodes[1].replica("logs").log, []
 

@@ -18,7 +18,7 @@ from millstream_server.archive.broker.reading.reads import ArchivedReads
 from millstream_server.archive.manifests.changes import Change, Limits
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef, encode_aborted
 from millstream_server.archive.manifests.names import PartitionFolder, Stem
-from millstream_server.broker.fetch.local_reading import LocalReading
+from millstream_server.broker.fetch.local_subscription import LocalSubscription
 from millstream_server.broker.resources.config import ArchiveConfig
 from millstream_server.broker.state.isolation import READ_COMMITTED
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
@@ -149,7 +149,7 @@ class Tiered:
         start, stop = pb.Position(offset=start), pb.Position(offset=stop)
         request = pb.SubscribeRequest(start=start, stop=stop, **fields)
         replicas = [self.node.replica("logs", number) for number in partitions]
-        return LocalReading(self.context.config, self.reader, replicas, request).batches()
+        return LocalSubscription(self.context.config, self.reader, replicas, request).batches()
 
     async def offsets(self, *bounds, **fields):
         found = [record async for run in self.subscribe(*bounds, **fields) for record in run]

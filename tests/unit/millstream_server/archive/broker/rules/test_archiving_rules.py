@@ -6,8 +6,7 @@ import pytest
 
 from millstream_server.archive.broker.rules.conflicts import LogHistory, foreign_heads, resolve
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
-from millstream_server.archive.broker.rules.timers import ArrivalTimes
-from millstream_server.archive.broker.rules.uploads import upload_start
+from millstream_server.archive.broker.rules.uploads import ArrivalTimes, upload_start
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 

@@ -22,7 +22,7 @@ Read = list[pb.SubscribedRecord] | pb.SubscribedGap
 _SIZE_OF_READ = itemgetter(0)
 
 
-class _Position:
+class _SubscribedPartition:
     """The subscription's position in one partition."""
 
     __slots__ = ("next_offset", "replica", "stop_offset", "stop_timestamp_ms")
@@ -43,7 +43,7 @@ class _Position:
         self.replica.check_offset(self.next_offset)
 
 
-class LocalReading:
+class LocalSubscription:
     """Reads partitions in turn, and listens to their replicas as a ``ClientListener``."""
 
     def __init__(
@@ -109,7 +109,7 @@ class LocalReading:
             for replica in self._replicas:
                 replica.readers.pop(self, None)
 
-    async def _start(self, replica: Replica) -> _Position:
+    async def _start(self, replica: Replica) -> _SubscribedPartition:
         reader, isolation, request = self._reader, self._isolation, self._request
         end_offset = reader.latest_offset(replica, isolation)
         if request.HasField("last_epoch"):
@@ -117,7 +117,7 @@ class LocalReading:
         start: int | None = end_offset
         if request.HasField("start"):
             start, _ = await resolve(reader, replica, isolation, request.start, end_offset)
-        position = _Position(replica, end_offset if start is None else start)
+        position = _SubscribedPartition(replica, end_offset if start is None else start)
         if request.HasField("stop"):
             stop = request.stop
             if stop.WhichOneof("kind") == "offset":
@@ -130,7 +130,7 @@ class LocalReading:
                     position.stop_timestamp_ms = stop.timestamp_ms
         return position
 
-    async def _read(self, position: _Position) -> Decoded:
+    async def _read(self, position: _SubscribedPartition) -> Decoded:
         replica, offset = position.replica, position.next_offset
         number = replica.state.number
         window = Window(number, offset, position.stop_offset, position.stop_timestamp_ms)

@@ -55,7 +55,7 @@ _CAPACITY_RETRY_S = 0.01
 _CHECK_MS_MAX = 600_000
 
 
-class _Pending(Struct):
+class _PendingKafkaProduce(Struct):
     """A request with partitions that have no result yet."""
 
     exchange: Exchange
@@ -71,10 +71,10 @@ class _Pending(Struct):
     next_may_follow: bool = True
 
 
-class _Part(Struct):
+class _ProducedPartition(Struct):
     """One partition of a request."""
 
-    pending: _Pending
+    pending: _PendingKafkaProduce
     topic_id: bytes
     name: PartitionName
     is_named_twice: bool
@@ -83,7 +83,7 @@ class _Part(Struct):
     sequences: Sequences | None = None
 
 
-class Producing:
+class ProduceHandler:
     """The Produce requests of one connection."""
 
     def __init__(self, appender: Appender, leaders: Leaders) -> None:
@@ -103,7 +103,7 @@ class Producing:
             exchange.answer(all_refused(request, ErrorCode.INVALID_REQUIRED_ACKS))
             return
         response = produce.ProduceResponse()
-        pending = _Pending(
+        pending = _PendingKafkaProduce(
             exchange,
             request.acks,
             request.timeout_ms,
@@ -122,8 +122,8 @@ class Producing:
                 exchange.on_abandoned = None
 
     def _split(
-        self, request: produce.ProduceRequest, pending: _Pending
-    ) -> tuple[list[_Part], bool]:
+        self, request: produce.ProduceRequest, pending: _PendingKafkaProduce
+    ) -> tuple[list[_ProducedPartition], bool]:
         """Add an empty result for each partition to the response.
 
         Returns the partitions in reverse order, so that ``pop`` takes them in request order, and
@@ -141,14 +141,18 @@ class Producing:
                 name = (topic.name or topic_id, partition.index)
                 results.append(result := produce.PartitionProduceResponse(partition.index))
                 parts.append(
-                    _Part(pending, topic_id, name, name in named, partition.records, result)
+                    _ProducedPartition(
+                        pending, topic_id, name, name in named, partition.records, result
+                    )
                 )
                 named.add(name)
                 is_coming = is_coming or leaders.is_coming(topic_id, partition.index)
         parts.reverse()
         return parts, is_coming
 
-    async def _submit_later(self, request: produce.ProduceRequest, pending: _Pending) -> None:
+    async def _submit_later(
+        self, request: produce.ProduceRequest, pending: _PendingKafkaProduce
+    ) -> None:
         await self._leaders.wait_for_leadership(lambda: self._split(request, pending)[1])
         while not self._budget.has_capacity(pending.exchange.request_bytes):
             self._counters.throttle_ms += int(1000 * _CAPACITY_RETRY_S)
@@ -156,7 +160,7 @@ class Producing:
         self._budget.take(pending.exchange.request_bytes, 0)
         self._submit(pending, self._split(request, pending)[0])
 
-    def _submit(self, pending: _Pending, parts: list[_Part]) -> None:
+    def _submit(self, pending: _PendingKafkaProduce, parts: list[_ProducedPartition]) -> None:
         """Submit partitions until this connection's time slice is over, and queue the rest. This
         continues even if the connection closes, so that the budget is released."""
         exchange = pending.exchange
@@ -171,7 +175,7 @@ class Producing:
         if not pending.left:
             self._respond(pending)
 
-    def _submit_part(self, pending: _Pending, part: _Part) -> None:
+    def _submit_part(self, pending: _PendingKafkaProduce, part: _ProducedPartition) -> None:
         pending.left += 1
         topic_id, number = part.topic_id, part.result.index
         records, part.records = part.records, None  # The append gets its own copy.
@@ -206,7 +210,9 @@ class Producing:
             )
         )
 
-    def _done(self, part: _Part, append: Append | None, refusal: ServiceError | None) -> None:
+    def _done(
+        self, part: _ProducedPartition, append: Append | None, refusal: ServiceError | None
+    ) -> None:
         pending, result = part.pending, part.result
         if refusal is not None:
             if part.sequences is not None:
@@ -228,7 +234,7 @@ class Producing:
 
     def _refuse(
         self,
-        pending: _Pending,
+        pending: _PendingKafkaProduce,
         topic_id: bytes,
         result: produce.PartitionProduceResponse,
         refusal: ServiceError,
@@ -259,7 +265,7 @@ class Producing:
             host = pending.exchange.call.host
             _log.warning("rejected a Kafka producer's batch", reason=refusal.message, host=host)
 
-    def _respond(self, pending: _Pending) -> None:
+    def _respond(self, pending: _PendingKafkaProduce) -> None:
         self._budget.give_back(pending.exchange.request_bytes)
         self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
         pending.exchange.answer(pending.response if pending.acks else None)

@@ -17,8 +17,8 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.isolation import READ_COMMITTED, Isolation, kafka_isolation
 from millstream_server.kafka.partitions.alarm import Alarm
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers
+from millstream_server.kafka.partitions.fetch_reader import FetchReader, WantedPartition
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
-from millstream_server.kafka.partitions.reading import Reading, Wanted
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import fetch
 from millstream_server.runtime.rpc.access import TOPIC
@@ -28,7 +28,7 @@ _FIRST_WITH_TOPIC_IDS = 13
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 
 
-class Fetching:
+class FetchHandler:
     """The Fetch requests of one connection. At most one of them is in progress."""
 
     def __init__(self, leaders: Leaders) -> None:
@@ -70,7 +70,7 @@ class _Fetch(Struct, eq=False):
     _request: fetch.FetchRequest
     _exchange: Exchange
     _response: fetch.FetchResponse
-    _wanted: dict[Replica, Wanted] = field(default_factory=dict)
+    _wanted: dict[Replica, WantedPartition] = field(default_factory=dict)
     _isolation: Isolation = READ_COMMITTED
     # When the request expires; None unless it is waiting.
     _deadline_s: float | None = None
@@ -118,7 +118,7 @@ class _Fetch(Struct, eq=False):
             result.preferred_read_replica = nearest
             self._set_offsets(replica, result)
             return False
-        self._wanted[replica] = Wanted(replica, offset, asked.partition_max_bytes, result)
+        self._wanted[replica] = WantedPartition(replica, offset, asked.partition_max_bytes, result)
         return True
 
     def _nearest(self, replica: Replica, offset: int) -> int | None:
@@ -208,17 +208,17 @@ class _Fetch(Struct, eq=False):
         most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
         most = min(most, self._exchange.call.caller.account.response_bytes_max)
         most = min(most, self._request.max_bytes)
-        reading = Reading(self._reader, self._isolation, self._wanted.values(), most)
+        reading = FetchReader(self._reader, self._isolation, self._wanted.values(), most)
         if reading.at_once():
             self._respond(reading)
         else:
             self._exchange.continue_with(self._read_rest(reading))
 
-    async def _read_rest(self, reading: Reading) -> None:
+    async def _read_rest(self, reading: FetchReader) -> None:
         await reading.on_threads()
         self._respond(reading)
 
-    def _respond(self, reading: Reading) -> None:
+    def _respond(self, reading: FetchReader) -> None:
         for partition, error in reading.failed:
             self._fail(partition.replica, error)
         for replica, partition in self._wanted.items():

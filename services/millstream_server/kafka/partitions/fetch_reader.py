@@ -18,7 +18,7 @@ _AT_ONCE_BYTES = 128 * 1024
 _CONVERTED_AT_ONCE_BYTES = 8 * 1024
 
 
-class Wanted(Struct):
+class WantedPartition(Struct):
     """A requested partition that this broker can serve, and its part of the response."""
 
     replica: Replica
@@ -38,11 +38,15 @@ class Wanted(Struct):
             return False
 
 
-class Reading:
+class FetchReader:
     """Reads the partitions in the order of the request."""
 
     def __init__(
-        self, reader: Reader, isolation: Isolation, wanted: Iterable[Wanted], bytes_max: int
+        self,
+        reader: Reader,
+        isolation: Isolation,
+        wanted: Iterable[WantedPartition],
+        bytes_max: int,
     ) -> None:
         self._reader = reader
         self._isolation = isolation
@@ -55,7 +59,7 @@ class Reading:
         )
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
-        self.failed: list[tuple[Wanted, ServiceError]] = []
+        self.failed: list[tuple[WantedPartition, ServiceError]] = []
         if reader.archived is not None:
             unread = self._left
             self._left = deque(partition for partition in unread if partition.prepare(reader))
@@ -105,7 +109,7 @@ class Reading:
             except ServiceError as error:
                 self.failed.append((partition, error))
 
-    def _add(self, partition: Wanted, batches: KafkaBatches) -> None:
+    def _add(self, partition: WantedPartition, batches: KafkaBatches) -> None:
         """Add batches to the response if they fit. The first batches of a response may exceed its
         limit, so that a client can read every batch (KIP-74)."""
         pieces, next_offset, aborted = batches
