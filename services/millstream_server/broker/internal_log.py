@@ -28,7 +28,8 @@ class InternalLog:
 
     def offsets(self) -> range:
         """Return the offsets of the committed records."""
-        replica, isolation = self._replica(), grpc_isolation(pb.ISOLATION_LEVEL_UNSPECIFIED)
+        replica = self._replica()
+        isolation = grpc_isolation(pb.ISOLATION_LEVEL_UNSPECIFIED)
         end_offset = self._replicas.reader.latest_offset(replica, isolation)
         return range(replica.log.start_offset, end_offset)
 
@@ -41,7 +42,8 @@ class InternalLog:
         request = pb.SubscribeRequest(
             start=pb.Position(offset=offsets.start), stop=pb.Position(offset=offsets.stop)
         )
-        config, reader = self._context.config, self._replicas.reader
+        config = self._context.config
+        reader = self._replicas.reader
         async for records in LocalSubscription(
             config, reader, [self._replica()], request
         ).batches():
@@ -53,7 +55,8 @@ class InternalLog:
     ) -> None:
         """Append one batch. Like a marker, it skips the checks for producers."""
         self._appender.check_open()
-        replica, now_ms = self._replica(), self._context.clock.wall_ms()
+        replica = self._replica()
+        now_ms = self._context.clock.wall_ms()
         batch = build_batch(
             encode_records([value for _, value in records], [key for key, _ in records]),
             record_count=len(records),

@@ -61,7 +61,8 @@ class BackupImport:
         self._task = asyncio.get_running_loop().create_task(self._run()) if active else None
 
     async def _run(self) -> None:
-        controller, plan = self._controller, None
+        controller = self._controller
+        plan = None
         while controller.image.awaits_import:
             try:
                 await self._wait_for_cluster()
@@ -91,7 +92,8 @@ class BackupImport:
             await asyncio.sleep(_POLL_S)
 
     def _obstacle(self) -> str:
-        image, config = self._controller.image, self._config
+        image = self._controller.image
+        config = self._config
         needed = self._wanted.brokers or config.defaults.replication_factor or len(config.voters)
         if (running := sum(node.may_lead for node in image.nodes.values())) < needed:
             return f"{running} of {needed} brokers are running: start more, or set restore.brokers"
@@ -104,7 +106,8 @@ class BackupImport:
         return ""
 
     async def _load(self) -> ClusterImport:
-        config, wanted = self._config.restore, self._wanted
+        config = self._config.restore
+        wanted = self._wanted
         store = self._store or open_store(
             wanted.url, endpoint=config.endpoint, region=config.region
         )

@@ -29,7 +29,8 @@ class IdleSessions:
         for session_id, session in sessions.items():
             used_version, since_ms = self._seen.get(session_id, (-1, 0))
             if used_version != session.used_version:
-                used_version, since_ms = session.used_version, now_ms
+                used_version = session.used_version
+                since_ms = now_ms
             seen[session_id] = (used_version, since_ms)
             if now_ms - since_ms >= self._idle_ms:
                 idle.append(session_id)

@@ -180,7 +180,8 @@ class NodeLiveness:
         timeout_ms = node.session_timeout_ms
         self.sessions.open(node.node_id, node.epoch, timeout_ms, self._clock.monotonic_ms())
         stream = NodeSessionStream(registration, node.epoch)
-        replaced, self._streams[node.node_id] = self._streams.get(node.node_id), stream
+        replaced = self._streams.get(node.node_id)
+        self._streams[node.node_id] = stream
         if replaced is not None:
             replaced.end(
                 ServiceError(Reason.STALE_NODE_EPOCH, "the node opened another session stream")

@@ -59,7 +59,8 @@ class PartitionUpkeep:
 
     async def stop(self) -> None:
         """Stop the periodic work."""
-        tasks, self._tasks = self._tasks, []
+        tasks = self._tasks
+        self._tasks = []
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

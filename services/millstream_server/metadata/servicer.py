@@ -82,7 +82,8 @@ class ControllerServicer:
             raise ServiceError(
                 Reason.CLUSTER_MISMATCH, f"this is the metadata of cluster {cluster_id}"
             )
-        consensus, sent = self._consensus, None
+        consensus = self._consensus
+        sent = None
         async with aclosing(self._watchers.watch(lambda: self._controller.image)) as responses:
             async for response in responses:
                 committed = consensus.committed_membership
@@ -113,7 +114,8 @@ class ControllerServicer:
     ) -> pb.DescribeQuorumResponse:
         """Return this node's view of the quorum."""
         consensus = self._consensus
-        status, membership = consensus.status(), consensus.membership
+        status = consensus.status()
+        membership = consensus.membership
         quorum = _quorum_message(status, membership, self._versions())
         quorum.metadata_version = self._controller.image.metadata_version
         quorum.metadata_version_held_back_by.extend(map(str, self._controller.version_limits()))

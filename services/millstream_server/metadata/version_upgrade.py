@@ -62,6 +62,7 @@ class VersionUpgrade:
     def _image_changed(self, delta: Delta) -> None:
         if delta.changed_node_ids or delta.removed_nodes:
             self._nodes_changed.set()
-        before, after = delta.previous.metadata_version, delta.image.metadata_version
+        before = delta.previous.metadata_version
+        after = delta.image.metadata_version
         if after != before and self._controller.is_active:
             _log.info("metadata version raised", metadata_version=after, previous=before)

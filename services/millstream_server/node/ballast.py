@@ -22,7 +22,8 @@ from millstream_server.runtime.system.interfaces import File, Files, T
 
 FILE_NAME = "ballast"
 _log = structlog.get_logger()
-_KIB, _MIB = 1024, 1024 * 1024
+_KIB = 1024
+_MIB = 1024 * 1024
 _PERIOD_S = 2.0
 _PIECE_BYTES = 32 * _KIB
 # The size on a disk with ample space. Trims leave this much, and checkpoints leave half of it.
@@ -73,7 +74,8 @@ class Ballast:
                 if (size := file.size()) < wanted:
                     # Zeros would take no space on a file system that compresses.
                     file.write(size, [os.urandom(min(wanted - size, _MIB))])
-                self._size_bytes, self._has_warned = file.size(), False
+                self._size_bytes = file.size()
+                self._has_warned = False
                 return self._size_bytes < wanted
         return False
 

@@ -83,7 +83,8 @@ async def _format_metadata(
     others = without(voters, config.node_id)
     if is_formatted(folder.metadata_path, files):
         return  # an earlier attempt was interrupted after this step
-    path, cluster_id = folder.metadata_path, identity.cluster_id
+    path = folder.metadata_path
+    cluster_id = identity.cluster_id
     ids = frozenset(voters or (config.node_id,))
     try:
         peer_logs = await inspect_peers(others)

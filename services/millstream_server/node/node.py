@@ -502,7 +502,8 @@ class Node:
             if role is not None:
                 role.register(server.table)
         if (broker := self._broker) is not None:
-            topic, key = self._config.otlp_logs_topic, self._config.otlp_logs_key
+            topic = self._config.otlp_logs_topic
+            key = self._config.otlp_logs_key
             ports.otlp.accept_logs(server.table, broker.line_store, broker.counters, topic, key)
             ports.lines.accept(server.table, broker.line_store, broker.counters)
         self._services = list(server.table.services)

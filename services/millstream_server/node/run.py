@@ -19,7 +19,8 @@ from millstream_server.runtime.system.memory import (
 )
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
-EXIT_OK, EXIT_FAILED = 0, 1
+EXIT_OK = 0
+EXIT_FAILED = 1
 _log = structlog.get_logger()
 
 

@@ -29,7 +29,8 @@ def _requires_certificates(listener: Listener) -> bool:
 
 
 def _open_access(config: NodeConfig, listener: Listener, who: str) -> Iterator[str]:
-    mode, grpc = listener.authentication_mode, listener.grpc
+    mode = listener.authentication_mode
+    grpc = listener.grpc
     remedy = f"set {listener.key('authentication.mode')}=required"
     if _requires_certificates(listener):
         return
@@ -78,7 +79,8 @@ def _unused_tls_settings(
     elif config.plaintext_credentials_allow and all(listener.has_tls for listener in listeners):
         yield "plaintext.credentials.allow", "the node uses TLS"
     for listener in listeners:
-        own, name = listener.overrides, listener.name
+        own = listener.overrides
+        name = listener.name
         if listener.has_tls and own.plaintext_credentials_allow:
             yield override_key(name, "plaintext.credentials.allow"), "the listener uses TLS"
         has_own_tls = own.tls_certificate_file or own.tls_ca_file or own.tls_client_auth

@@ -24,7 +24,8 @@ def check_syslog_address(address: str) -> str:
 
 def check_syslog(settings: Mapping[str, Any], listeners: list[Listener]) -> None:
     """Raise a ValueError that says what to change. The node opens at least one syslog port."""
-    plain, user = settings["syslog.listener"], settings["syslog.user"]
+    plain = settings["syslog.listener"]
+    user = settings["syslog.user"]
     try:
         check_topic_name(settings[key := "syslog.topic"])
         if user:

@@ -67,7 +67,8 @@ def without(voters: Mapping[int, str], node_id: int) -> dict[int, str]:
 async def find_voters(config: NodeConfig, report: VoterReporter, dial: Dial) -> Mapping[int, str]:
     """Ask the configured nodes for the voters, then ask those, and so on. Returns the voters of the
     newest membership, or the configured ones if no node reports a membership."""
-    voters, index = config.voters, -1
+    voters = config.voters
+    index = -1
     while True:
         reports = await report(without(voters, config.node_id), dial)
         found = [received.membership for received in reports.values() if received.membership]
@@ -81,10 +82,8 @@ async def find_voters(config: NodeConfig, report: VoterReporter, dial: Dial) -> 
         voters = {
             voter_id: kept.get(voter_id, address) for voter_id, address in newest.voters.items()
         }
-        voters, index = (
-            {voter_id: address for voter_id, address in voters.items() if address},
-            newest.index,
-        )
+        voters = {voter_id: address for voter_id, address in voters.items() if address}
+        index = newest.index
 
 
 async def with_current_voters(config: NodeConfig) -> NodeConfig:

@@ -59,7 +59,8 @@ class VotersFile:
 
     async def _write(self) -> None:
         while self._unwritten is not None:
-            membership, self._unwritten = self._unwritten, None
+            membership = self._unwritten
+            self._unwritten = None
             content = msgspec.json.encode({"index": membership.index, "voters": membership.voters})
             try:
                 await asyncio.to_thread(replace_file, self._files, self._path, [content, b"\n"])

@@ -61,17 +61,20 @@ class Eviction:
         return self._can_evict(replica) and replica.log.retention.may_exceed_locally(now_ms)
 
     def _can_evict(self, replica: Replica) -> bool:
-        segments, end = replica.log.segments.all, evictable_end(self._context, replica)
+        segments = replica.log.segments.all
+        end = evictable_end(self._context, replica)
         return len(segments) > 1 and segments[1].base_offset <= end
 
     async def _retain(self, replica: Replica) -> None:
-        now_ms, lasting = self._context.clock.wall_ms(), lasting_bytes(self._context, replica)
+        now_ms = self._context.clock.wall_ms()
+        lasting = lasting_bytes(self._context, replica)
         end = evictable_end(self._context, replica)
         job = partial(replica.log.retention.local_retention_end, now_ms, end, lasting)
         await self._evict(replica, await try_on_writer(self._replicas, replica.log, job) or 0)
 
     def _bytes_above_limit(self) -> int:
-        context, config = self._context, self._context.config
+        context = self._context
+        config = self._context.config
         limit = limit_plan.limit_bytes(
             config.disk_bytes_max, config.disk_percent_max, context.disk.total_bytes
         )
@@ -80,7 +83,8 @@ class Eviction:
         return sum(log.size_bytes for log in context.directory.all_logs()) - limit
 
     async def _free(self, replicas: list[Replica], excess_bytes: int) -> None:
-        context, now_ms = self._context, self._context.clock.wall_ms()
+        context = self._context
+        now_ms = self._context.clock.wall_ms()
         by_key = {replica.log.key: replica for replica in filter(self._can_evict, replicas)}
         if not by_key:
             return
@@ -100,7 +104,8 @@ class Eviction:
     async def _evict(self, replica: Replica, wanted_end: int) -> int:
         """Evict the segments below an offset, as far as the archive has passed their check. Return
         their size."""
-        log, generation = replica.log, replica.log.generation
+        log = replica.log
+        generation = replica.log.generation
         end = min(wanted_end, evictable_end(self._context, replica))
         pointer = self._context.cluster.image.archive.pointer(*log.key)
         if pointer is None or end <= log.local_start_offset:

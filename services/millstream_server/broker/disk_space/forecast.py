@@ -74,7 +74,9 @@ class DiskForecast:
         log_bytes = sum(sizes.values())
         for trend in (self._minute, self._hour):
             trend.add(changes, log_bytes - self.log_bytes, now_ms - self._sampled_ms)
-        self._sizes, self._sampled_ms, self.log_bytes = sizes, now_ms, log_bytes
+        self._sizes = sizes
+        self._sampled_ms = now_ms
+        self.log_bytes = log_bytes
 
     def outlook(
         self, total_bytes: int, free_bytes: int, reserve_bytes: int, limit_bytes: int | None

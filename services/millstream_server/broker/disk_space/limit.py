@@ -60,12 +60,14 @@ class DiskLimit:
     @property
     def size_bytes(self) -> int | None:
         """The limit, or None if there is none."""
-        config, total_bytes = self._context.config, self._context.disk.total_bytes
+        config = self._context.config
+        total_bytes = self._context.disk.total_bytes
         return limit_plan.limit_bytes(config.disk_bytes_max, config.disk_percent_max, total_bytes)
 
     async def run(self) -> None:
         """Enforce the limit until the task is cancelled."""
-        context, config = self._context, self._context.config
+        context = self._context
+        config = self._context.config
         while config.disk_bytes_max or config.disk_percent_max:
             if (limit := self.size_bytes) is not None:
                 used_bytes = sum(log.size_bytes for log in context.directory.all_logs())
@@ -144,7 +146,8 @@ class DiskLimit:
             if log.key not in self._replicas.by_key
         }
         for replica in replicas:
-            log, lasting = replica.log, lasting_bytes(self._context, replica)
+            log = replica.log
+            lasting = lasting_bytes(self._context, replica)
             if is_urgent and is_in_isr(self._context, replica):
                 lasting = None
             size = log.retention.counted_bytes(lasting)
@@ -159,9 +162,11 @@ class DiskLimit:
         self, replicas: Sequence[Replica], sizes: Mapping[bytes, int], excess_bytes: int, limit: int
     ) -> list[pb.DeleteOldestRequest]:
         largest = limit_plan.largest_topics(sizes, excess_bytes)
-        parts, epochs = {}, {}
+        parts = {}
+        epochs = {}
         for replica in replicas:
-            log, state = replica.log, replica.state
+            log = replica.log
+            state = replica.state
             if state.topic_id in largest:
                 epochs[log.key] = state.leader_epoch
                 job = partial(
@@ -184,8 +189,10 @@ class DiskLimit:
 
     async def _delete(self, request: pb.DeleteOldestRequest) -> str:
         """Send a request to the leader. Return why it failed, or an empty string."""
-        image, key = self._context.cluster.image, (request.topic_id, request.partition)
-        state, replica = image.partition(*key), self._replicas.by_key.get(key)
+        image = self._context.cluster.image
+        key = (request.topic_id, request.partition)
+        state = image.partition(*key)
+        replica = self._replicas.by_key.get(key)
         if state is None or replica is None:
             return ""
         if state.leader_id is None:

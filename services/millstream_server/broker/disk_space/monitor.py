@@ -78,10 +78,12 @@ class DiskMonitor:
         return sizes
 
     def _sample(self) -> Counter[bytes]:
-        disk, sizes = self._context.disk, self._sizes()
+        disk = self._context.disk
+        sizes = self._sizes()
         self._sampled_ms = self._context.clock.monotonic_ms()
         # Archived segments make way for new records, so they count as free space.
-        evictable, needed = self._evictable_sizes(), sizes.copy()
+        evictable = self._evictable_sizes()
+        needed = sizes.copy()
         needed.subtract(evictable)
         self._forecast.sample(needed, self._sampled_ms)
         if disk.total_bytes:
@@ -97,7 +99,8 @@ class DiskMonitor:
     async def _notify_leaders(self) -> None:
         """Ask the leaders to reject the topics that fill this disk, because a follower rejects
         nothing itself. The next round repeats a request that has failed."""
-        context, image = self._context, self._context.cluster.image
+        context = self._context
+        image = self._context.cluster.image
         rejected = context.disk.rejected_topic_ids
         request = pb.RejectTopicsRequest(node_id=context.node_id, topic_ids=sorted(rejected))
         leader_ids = {
@@ -106,7 +109,8 @@ class DiskMonitor:
             for partition in image.topics[topic_id].partitions
             if context.node_id in partition.replicas and partition.leader_id is not None
         } - {context.node_id}
-        node_ids, self._notified_ids = leader_ids | self._notified_ids, leader_ids
+        node_ids = leader_ids | self._notified_ids
+        self._notified_ids = leader_ids
 
         async def ask(node: NodeState) -> None:
             method = self._peers.disk_stub(image, node.node_id).RejectTopics

@@ -106,7 +106,9 @@ class Cursor(PushedPartition):
 
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read batches, and convert those of Kafka producers. Any thread."""
-        reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
+        reader = self._reader
+        replica = self.replica
+        stop_offset = self.stop_offset
         run = reader.read(
             replica, self._isolation, offset, bytes_max, stop_offset, verified=not self.trusted
         )
@@ -114,7 +116,9 @@ class Cursor(PushedPartition):
 
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
         """Like ``read``, but return None if the conversion is too slow for the event loop."""
-        reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
+        reader = self._reader
+        replica = self.replica
+        stop_offset = self.stop_offset
         run = reader.read(
             replica, self._isolation, offset, bytes_max, stop_offset, verified=not self.trusted
         )
@@ -138,7 +142,8 @@ class Cursor(PushedPartition):
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
         """Move past a run that is being sent, and return its entry."""
-        counters, size = self.replica.counters, len(run.data)
+        counters = self.replica.counters
+        size = len(run.data)
         counters.records_out += run.next_offset - max(self.offset, run.first_offset)
         counters.bytes_out += size
         self.offset = run.next_offset
@@ -153,7 +158,8 @@ class Cursor(PushedPartition):
     def _header(self, log_append_time: bool, cost_bytes: int = 0) -> bytes:
         """Encode an entry's header. ``cost_bytes`` is the credit that its batches cost."""
         state = self.replica.state
-        nearest, self.nearest_replica_id = self.nearest_replica_id, None
+        nearest = self.nearest_replica_id
+        self.nearest_replica_id = None
         high_watermark, log_start_offset = self.take_progress()
         stable_offset = self.replica.last_stable_offset
         return progress_header(

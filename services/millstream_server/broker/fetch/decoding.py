@@ -52,7 +52,8 @@ def decode_run(data: bytes, window: Window, *, text: bool, log_append_time: bool
         verify_batch(batch, header)
         if decoded_bytes > _BYTES_MAX:
             break
-        next_offset, leader_epoch = header.next_offset, header.leader_epoch
+        next_offset = header.next_offset
+        leader_epoch = header.leader_epoch
         if header.attributes & ATTRIBUTE_CONTROL or next_offset <= window.start_offset:
             continue
         payload = uncompressed(batch, header)
@@ -107,6 +108,8 @@ def _record(
         columns.headers[index] if columns.headers is not None else (),
         text=text,
     )
-    record.partition, record.offset = partition, offset
-    record.timestamp_ms, record.leader_epoch = time, header.leader_epoch
+    record.partition = partition
+    record.offset = offset
+    record.timestamp_ms = time
+    record.leader_epoch = header.leader_epoch
     return record

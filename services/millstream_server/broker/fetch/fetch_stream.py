@@ -111,7 +111,8 @@ class FetchStream:
         try:
             replica = self._replicas.find_any(*key)
             check_position(replica, position)
-            reader, nearest = self._replicas.reader, self._nearest(replica)
+            reader = self._replicas.reader
+            nearest = self._nearest(replica)
             cursor = Cursor(replica, position, self, reader, self._isolation, nearest)
         except ServiceError as error:
             self._send_error(key, position.token, error)
@@ -171,9 +172,12 @@ class FetchStream:
     # Writing
 
     def _next_message(self) -> bytes | None:
-        entries, self._notices = self._notices, []
-        moved, self._moved = self._moved, {}
-        pushes, settings = self._pushes, self._settings
+        entries = self._notices
+        self._notices = []
+        moved = self._moved
+        self._moved = {}
+        pushes = self._pushes
+        settings = self._settings
         for cursor in moved:
             if not (cursor.queued or cursor.closed) and cursor.has_records:
                 pushes.add(cursor)

@@ -110,7 +110,9 @@ class LocalSubscription:
                 replica.readers.pop(self, None)
 
     async def _start(self, replica: Replica) -> _SubscribedPartition:
-        reader, isolation, request = self._reader, self._isolation, self._request
+        reader = self._reader
+        isolation = self._isolation
+        request = self._request
         end_offset = reader.latest_offset(replica, isolation)
         if request.HasField("last_epoch"):
             _check_history(replica, request.start.offset, request.last_epoch)
@@ -131,7 +133,8 @@ class LocalSubscription:
         return position
 
     async def _read(self, position: _SubscribedPartition) -> Decoded:
-        replica, offset = position.replica, position.next_offset
+        replica = position.replica
+        offset = position.next_offset
         number = replica.state.number
         window = Window(number, offset, position.stop_offset, position.stop_timestamp_ms)
         job = partial(self._read_and_decode, replica, window)

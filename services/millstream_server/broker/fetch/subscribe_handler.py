@@ -237,7 +237,8 @@ class SubscribeHandler:
                 or size + record_size > config.subscribe_message_bytes
             ):
                 yield piece
-                piece, size = [], 0
+                piece = []
+                size = 0
             piece.append(record)
             size += record_size
         if piece:

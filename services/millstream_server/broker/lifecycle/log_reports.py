@@ -104,7 +104,8 @@ class LogReports:
         sent = dict(list(self._damaged.items())[:_LOGS_PER_REPORT])
         request = pb.ExecuteRequest()
         report = request.report_damaged_logs
-        report.node_id, report.node_epoch = self._context.node_id, self._context.cluster.node_epoch
+        report.node_id = self._context.node_id
+        report.node_epoch = self._context.cluster.node_epoch
         for (topic_id, partition), damage in sent.items():
             report.logs.add(
                 topic_id=topic_id,
@@ -128,7 +129,8 @@ class LogReports:
         sent = dict(list(self._recovered.items())[:_LOGS_PER_REPORT])
         request = pb.ExecuteRequest()
         report = request.report_recovered_logs
-        report.node_id, report.node_epoch = self._context.node_id, self._context.cluster.node_epoch
+        report.node_id = self._context.node_id
+        report.node_epoch = self._context.cluster.node_epoch
         for (topic_id, partition), end in sent.items():
             report.logs.add(
                 topic_id=topic_id,

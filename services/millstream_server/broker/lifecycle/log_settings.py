@@ -33,7 +33,8 @@ def log_config(
     shard ownership).
     """
     retention_ms, retention_bytes = settings.retention_limits
-    segment_bytes, segment_ms = max(settings.segment_bytes, _SEGMENT_BYTES_MIN), settings.segment_ms
+    segment_bytes = max(settings.segment_bytes, _SEGMENT_BYTES_MIN)
+    segment_ms = settings.segment_ms
     if retention_bytes is not None:
         segment_bytes = min(segment_bytes, excess_bytes_max(retention_bytes))
     if topic.internal:

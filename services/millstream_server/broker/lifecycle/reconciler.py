@@ -63,7 +63,8 @@ class Reconciler:
         self._followed = followed
         self._reports = reports
         self._on_led = on_led
-        self._upkeep, self._node_id = upkeep, replicas.context.node_id
+        self._upkeep = upkeep
+        self._node_id = replicas.context.node_id
         # The partitions to reconcile, in the order in which they changed.
         self._changed: dict[_Key, None] = {}
         self._removed: list[TopicState] = []
@@ -90,7 +91,8 @@ class Reconciler:
             for topic, state in delta.image.partitions_of_node(self._node_id):
                 touched.add((topic.topic_id, state.number))
         for topic_id in delta.changed_topic_ids:
-            before, topic = delta.previous.topics.get(topic_id), delta.image.topics[topic_id]
+            before = delta.previous.topics.get(topic_id)
+            topic = delta.image.topics[topic_id]
             if delta.reset or before is None or before.configs != topic.configs:
                 keys = ((topic_id, number) for number in range(len(topic.partitions)))
                 touched.update(key for key in keys if key in self._replicas.by_key)
@@ -149,7 +151,8 @@ class Reconciler:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            removed, self._removed = self._removed, []
+            removed = self._removed
+            self._removed = []
             for topic in removed:
                 await self._delete(topic)
             while some := self._take_some():
@@ -173,7 +176,8 @@ class Reconciler:
         directory = self._context.directory
         missing = []
         for key in keys:
-            topic, state = self.image.topics.get(key[0]), self.image.partition(*key)
+            topic = self.image.topics.get(key[0])
+            state = self.image.partition(*key)
             if topic is None or state is None or self._node_id not in state.replicas:
                 continue
             if key not in directory.logs and key not in self.image.backups.sources:
@@ -267,7 +271,8 @@ class Reconciler:
         Within one epoch, as after a cancelled reassignment, the replica could be assigned again and
         join the ISR on the basis of its earlier fetches.
         """
-        state, served_epoch = self.image.partition(*key), self._unassigned.get(key)
+        state = self.image.partition(*key)
+        served_epoch = self._unassigned.get(key)
         if state is None or served_epoch is None or state.leader_id is None:
             return False
         return state.leader_epoch > served_epoch and len(state.isr) >= state.min_isr
@@ -353,7 +358,8 @@ class Reconciler:
         """Truncate the log where the corruption starts, and reopen the intact part."""
         key = (topic.topic_id, state.number)
         error = str(replica.log.failure or "no corruption was detected since the broker started")
-        pointer, archived = self.image.archive.pointer(*key), None
+        pointer = self.image.archive.pointer(*key)
+        archived = None
         if pointer is not None and pointer.segment_count and replica.settings.tiering:
             archived = EpochEnd(pointer.last_epoch, pointer.end_offset)
         log, damaged_folder = await run_job(
@@ -380,14 +386,16 @@ class Reconciler:
         return settings(topic.configs, defaults, is_log_topic=is_log_topic)
 
     def _log_config(self, topic: TopicState, state: PartitionState) -> LogConfig:
-        context, chosen = self._context, self._settings(topic)
+        context = self._context
+        chosen = self._settings(topic)
         config = log_config(context.config.log_defaults, chosen, topic, state)
         if chosen.sealing:
             return fitted_to_disk(config, context.disk.total_bytes, context.config.disk_bytes_max)
         return config
 
     async def _open(self, topic: TopicState, state: PartitionState) -> Replica:
-        chosen, config = self._settings(topic), self._log_config(topic, state)
+        chosen = self._settings(topic)
+        config = self._log_config(topic, state)
         directory = self._context.directory
         key = (topic.topic_id, state.number)
         log = directory.logs.get(key)
@@ -464,7 +472,8 @@ class Reconciler:
     def _sync_if_behind(self, replica: Replica) -> None:
         """In fsync mode, sync any earlier writes so that they count (invariant 10, the high
         watermark)."""
-        log, own = replica.log, replica.state
+        log = replica.log
+        own = replica.state
         if not own.fsync:
             return
         # Records that were synced in the background before the mode became fsync count at once.
@@ -568,7 +577,8 @@ class Reconciler:
 
     def orphans(self) -> list[_Key]:
         """Return the logs of partitions that the image lacks, or does not assign to this broker."""
-        image, node_id = self.image, self._node_id
+        image = self.image
+        node_id = self._node_id
         return [
             log.key
             for log in self._context.directory.all_logs()

@@ -96,11 +96,13 @@ class CompactionScheduler:
                 replica.note_failure(error)
 
     async def _compact(self, replica: Replica, plan: CompactionPlan, now_ms: int) -> None:
-        context, log = self._context, replica.log
+        context = self._context
+        log = replica.log
         write = partial(run_on_writer, context.writer)
         compaction = log.compaction(plan, now_ms, context.config.compaction_keys_max)
         while not compaction.is_done:
-            began_s, read_before = context.loop_time(), compaction.read_bytes
+            began_s = context.loop_time()
+            read_before = compaction.read_bytes
             step = partial(log.compact_some, compaction)
             replacement: Replacement | None = await run_job(self._thread, step)
             read_bytes = compaction.read_bytes - read_before

@@ -87,7 +87,8 @@ class Upkeep:
         """Search for overdue records before retention deletes any, and return the logs to which
         retention may be applied. The first search covers all logs. Later searches find the records
         that a replaced broker has replicated since."""
-        cluster, directory = self._context.cluster, self._context.directory
+        cluster = self._context.cluster
+        directory = self._context.directory
         if cluster.retention.is_inspected:
             logs = [log for key in keys if (log := directory.logs.get(key)) is not None]
         elif cluster.in_session():  # The image is current.
@@ -134,7 +135,8 @@ class Upkeep:
 
         # A follower that has sealed less than its leader is larger, and would delete too much.
         by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
-        now_ms, end_offset = context.clock.wall_ms(), replica.state.high_watermark
+        now_ms = context.clock.wall_ms()
+        end_offset = replica.state.high_watermark
         if replica.settings.tiering and not replica.state.leading:
             end_offset = log.start_offset  # Only the leader decides what the archive keeps.
         job = partial(

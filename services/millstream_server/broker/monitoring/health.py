@@ -116,7 +116,8 @@ def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
     def names(topic_ids: Iterable[bytes]) -> list[str]:
         return [image.topics[topic_id].name for topic_id in topic_ids if topic_id in image.topics]
 
-    usage, disk = response.usage, response.disk
+    usage = response.usage
+    disk = response.disk
     return DiskFacts(
         usage.node_id,
         usage.disk_total_bytes,

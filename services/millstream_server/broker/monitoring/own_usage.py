@@ -77,7 +77,8 @@ class OwnUsage:
         self, request: pb.GetReplicaUsageRequest, caller: Caller
     ) -> pb.GetReplicaUsageResponse:
         """Return the replicas of the requested topics."""
-        wanted, clock = set(request.topic_ids), self._context.clock
+        wanted = set(request.topic_ids)
+        clock = self._context.clock
         await self._wait_until_opened(wanted, request.min_version)
         traffic = self._traffic.recent(clock.monotonic_ms())
         response = pb.GetReplicaUsageResponse(archive_url=self._context.archiving.folder_url())
@@ -116,7 +117,8 @@ class OwnUsage:
         self, request: pb.GetTransactionAgesRequest, caller: Caller
     ) -> pb.GetTransactionAgesResponse:
         """Return the age of the oldest open transaction in each led partition that has one."""
-        response, now_ms = pb.GetTransactionAgesResponse(), self._context.clock.wall_ms()
+        response = pb.GetTransactionAgesResponse()
+        now_ms = self._context.clock.wall_ms()
         for (topic_id, number), replica in self._replicas.by_key.items():
             if (age_ms := replica.transaction_age_ms(now_ms)) is not None:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
@@ -161,7 +163,8 @@ class OwnUsage:
 
     async def _expired(self, replica: Replica, limits: pb.TopicLimits) -> Expired | None:
         """Return None if either tier cannot be read, because a part would understate the loss."""
-        context, log = self._context, replica.log
+        context = self._context
+        log = replica.log
         age_ms = limits.retention_ms if limits.HasField("retention_ms") else None
         size_bytes = limits.retention_bytes if limits.HasField("retention_bytes") else None
         local = await measure_expired(
@@ -188,7 +191,8 @@ class OwnUsage:
 
     def _has_opened(self, topic_ids: Iterable[bytes], version: int) -> bool:
         """Return True if this broker has opened its in-sync replicas of these topics."""
-        image, by_key = self._context.cluster.image, self._replicas.by_key
+        image = self._context.cluster.image
+        by_key = self._replicas.by_key
         return image.version >= version and all(
             (replica := by_key.get((topic_id, partition.number))) is not None
             and (replica.state.leading or partition.leader_id != self._context.node_id)

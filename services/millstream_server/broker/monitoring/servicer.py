@@ -222,7 +222,8 @@ class MonitoringServicer:
     async def _collect_replicas(self, named: Sequence[TopicState]) -> ReplicaReports:
         """Ask the brokers that host these topics, or all brokers about all topics."""
         image = self._plane.image
-        brokers, request = _brokers(image), usage_pb.GetReplicaUsageRequest()
+        brokers = _brokers(image)
+        request = usage_pb.GetReplicaUsageRequest()
         if named:
             hosts = {
                 host

@@ -67,8 +67,10 @@ class TrafficHistory:
         counts = self._read()
         interval = self._interval_until(counts)
         self._intervals.append(interval)
-        self._sampled, self._sampled_ms = counts, now_ms
-        timestamp_ms, samples = _nearest_sample_ms(wall_ms), self.samples
+        self._sampled = counts
+        self._sampled_ms = now_ms
+        timestamp_ms = _nearest_sample_ms(wall_ms)
+        samples = self.samples
         while samples and samples[-1].timestamp_ms >= timestamp_ms:  # the clock was set back
             samples.pop()
         while samples and samples[0].timestamp_ms <= timestamp_ms - _HISTORY_MS:

@@ -97,7 +97,8 @@ class Appender:
         if append.transactional_id:
             self._admission.prepare(replica, append)
         replica.checking += 1
-        batches, now_ms = append.batches, self._context.clock.wall_ms()
+        batches = append.batches
+        now_ms = self._context.clock.wall_ms()
 
         def job() -> Sequence[IncomingBatch]:
             checked: Sequence[IncomingBatch]
@@ -214,7 +215,8 @@ def _with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBa
 
 
 def _recoded(batch: IncomingBatch, codec: int) -> IncomingBatch:
-    data, header = batch.data, batch.header
+    data = batch.data
+    header = batch.header
     payload = decompress(header.codec, data[header.payload_start :])
     recoded = build_batch(
         compress(codec, payload),

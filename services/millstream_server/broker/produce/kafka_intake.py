@@ -143,7 +143,8 @@ def passes_quickly(
 ) -> bool:
     """Return True if a quick check shows that the wrapped batches can be stored unchanged.
     Otherwise the caller must run ``checked`` on a thread."""
-    data, header = batches[0].data, batches[0].header
+    data = batches[0].data
+    header = batches[0].header
     own_codec = header.attributes & CODEC_MASK
     if (
         len(batches) > 1
@@ -156,7 +157,8 @@ def passes_quickly(
         start = header.payload_start + RECORDS_AT
         if own_codec:
             bytes_max = _QUICK_RATIO * header.size
-            data, start = kafka_batches.records_of(data, header, bytes_max), 0
+            data = kafka_batches.records_of(data, header, bytes_max)
+            start = 0
         return _is_plain(data, start, header, record_bytes_max, _QUICK_HEADERS)
     except (CorruptRecordsError, DecompressionError):
         return False
@@ -225,7 +227,8 @@ def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> in
 
 
 def _rewritten(batch: IncomingBatch, records: bytes, codec: int, max_ms: int) -> IncomingBatch:
-    data, header = batch.data, batch.header
+    data = batch.data
+    header = batch.header
     if codec != header.codec:
         body = kafka_batches.compress_records(codec, records)
     elif max_ms != header.max_timestamp_ms:

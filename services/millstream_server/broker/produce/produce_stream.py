@@ -135,7 +135,9 @@ class ProduceStream:
         """Process a ``RawProduceRequest``. Returns True if the next one must wait."""
         size, request = sized_request
         # Repeated fields are copied to lists, which are cheaper to iterate.
-        acks, entries, now_s = request.acks, request.partitions[:], self._time()
+        acks = request.acks
+        entries = request.partitions[:]
+        now_s = self._time()
         pending = _PendingProduce(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
         if not pending.left:
             return self._account.limited and self._account.charge_write(size)
@@ -150,10 +152,12 @@ class ProduceStream:
             pending.size = size
         except ServiceError as error:
             rejection = without_tracebacks(error)
-        transactional_id, denial = request.transactional_id, None
+        transactional_id = request.transactional_id
+        denial = None
         if transactional_id:
             denial = self._denial(TRANSACTIONAL_ID, transactional_id)
-        done, seen = partial(self._complete, pending), set()
+        done = partial(self._complete, pending)
+        seen = set()
         for entry in entries:
             topic_id, partition = key = entry.topic_id, entry.partition
             epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
@@ -234,7 +238,9 @@ class ProduceStream:
             self._counters.stages["respond"].observe(self._time() - self._first_result_s)
         elif not self._is_notice_due:
             return None
-        response, self._response, self._unsent = self._response, pb.ProduceResponse(), 0
+        response = self._response
+        self._response = pb.ProduceResponse()
+        self._unsent = 0
         self._is_notice_due = False
         return response
 

@@ -65,7 +65,8 @@ class PublishHandler:
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append the records. Raises ServiceError with the reason of the first record
         that failed."""
-        size, records = request.ByteSize(), request.records
+        size = request.ByteSize()
+        records = request.records
         self._check(request, size)
         self._appender.check_open()
         topic = self._routing.image.topic(request.topic)
@@ -92,11 +93,9 @@ class PublishHandler:
     async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
         """Like ``publish``, for lines that are within the topic's size limit. A leader that is
         ready builds the batches directly from the columns."""
-        topic, size, now_ms = (
-            self._routing.image.topic(name),
-            lines.size_bytes,
-            self._clock.wall_ms(),
-        )
+        topic = self._routing.image.topic(name)
+        size = lines.size_bytes
+        now_ms = self._clock.wall_ms()
         times = [now_ms if time is None else time for time in lines.timestamps_ms]
         is_valid = (
             size <= self._config.request_bytes_max
@@ -257,7 +256,8 @@ class PublishHandler:
         )
         await done
         response = pb.PublishResponse(durability=append.durability)
-        add, base_offset = response.records.add, append.base_offset
+        add = response.records.add
+        base_offset = append.base_offset
         for index, time in enumerate(times):
             add(
                 partition=number,
@@ -304,7 +304,9 @@ def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None)
 
 def _request_of(topic: str, partition: int, lines: Lines) -> pb.PublishRequest:
     request = pb.PublishRequest(topic=topic, partition=partition)
-    add, shared, template = request.records.add, None, b""
+    add = request.records.add
+    shared = None
+    template = b""
     for value, time, key, headers in zip(
         lines.values, lines.timestamps_ms, lines.keys, lines.headers, strict=True
     ):
@@ -320,7 +322,8 @@ def _columns(
     records: Sequence[pb.PublishRecord],
 ) -> tuple[list[bytes | None], list[bytes | None], list[RecordHeaders]]:
     """Return the values, keys and headers of records."""
-    keys, values = [], []
+    keys = []
+    values = []
     headers: list[RecordHeaders] = []
     for record in records:
         keys.append(key_of(record))
@@ -349,13 +352,18 @@ def _build_batches(
 ) -> list[bytes]:
     """Build one batch, or several if the timestamps are too far apart for a single batch."""
     batches = []
-    begin, total, producer_id = 0, len(times), request.producer_id
+    begin = 0
+    total = len(times)
+    producer_id = request.producer_id
     are_close = max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX
     for end in range(total if are_close else 1, total + 1):
-        base, count = times[begin], end - begin
+        base = times[begin]
+        count = end - begin
         if end < total and _DELTA_MS_MIN <= times[end] - base <= TIMESTAMP_DELTA_MS_MAX:
             continue
-        own_keys, own_times, own_headers = keys[begin:end], times[begin:end], headers[begin:end]
+        own_keys = keys[begin:end]
+        own_times = times[begin:end]
+        own_headers = headers[begin:end]
         payload = encode_records(
             values[begin:end],
             None if own_keys.count(None) == count else own_keys,

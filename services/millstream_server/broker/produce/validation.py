@@ -184,7 +184,8 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
     Safe to run on any thread.
     """
     for batch in batches:
-        data, header = batch.data, batch.header
+        data = batch.data
+        header = batch.header
         try:
             verify_crc(data, header)
             payload = decompress(header.attributes & CODEC_MASK, data[header.payload_start :])

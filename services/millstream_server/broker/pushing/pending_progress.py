@@ -42,19 +42,22 @@ class PendingProgress(Generic[P]):
 
     def take(self) -> list[P]:
         """Remove and return the partitions whose offsets must be sent now."""
-        due, self.due = self.due, {}
+        due = self.due
+        self.due = {}
         return [cursor for cursor in due if not cursor.closed and cursor.progress_unknown]
 
     def close(self) -> None:
         """Stop the timer, and release the partitions."""
-        self._stale, self.due = {}, {}
+        self._stale = {}
+        self.due = {}
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
     def _elapsed(self) -> None:
         self._timer = None
-        stale, self._stale = self._stale, {}
+        stale = self._stale
+        self._stale = {}
         for cursor, sent in stale.items():
             if cursor.closed or not cursor.progress_unknown:
                 continue

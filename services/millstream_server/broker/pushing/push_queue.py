@@ -229,7 +229,8 @@ class PushQueue(Generic[P]):
     def _next_run(self, cursor: P, space: int) -> Run | None:
         """Return the partition's next batches, or None if it has none or has to wait."""
         if cursor.loaded is not None:
-            loaded, cursor.loaded = cursor.loaded, None
+            loaded = cursor.loaded
+            cursor.loaded = None
             return loaded
         size = self.read_size(cursor, space) if cursor.has_records else 0
         if not size:
@@ -256,10 +257,8 @@ class PushQueue(Generic[P]):
             return
         self._pool_reads += 1
         cursor.queued = True
-        job, size_of = (
-            partial(cursor.read, offset, size),
-            _stored_bytes if self._throttled else None,
-        )
+        job = partial(cursor.read, offset, size)
+        size_of = _stored_bytes if self._throttled else None
         self._reader.submit(cursor.replica, offset, job, size_of, partial(self._loaded, cursor))
 
     def _loaded(self, cursor: P, read: PoolRead[Run]) -> None:

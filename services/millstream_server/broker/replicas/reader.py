@@ -90,7 +90,8 @@ class PoolRead(Generic[T]):
 
     def complete(self, value: T | None, error: BaseException | None) -> None:
         """Store the outcome of the job, and notify the caller."""
-        self._value, self._error = value, error
+        self._value = value
+        self._error = error
         self._done(self)
         # The callback may keep this read, as a future does. That cycle would hold the records until
         # a garbage collection, which is rare.
@@ -103,7 +104,8 @@ class PoolRead(Generic[T]):
             raise self._replica.read_error(self._error) from None
         if self._error is not None:
             raise self._error
-        value, context = cast("T", self._value), self._context
+        value = cast("T", self._value)
+        context = self._context
         if self._size_of is not None:
             context.cold_reads.took(self._size_of(value), self._began_s, context.loop_time())
         return value
@@ -196,7 +198,8 @@ class Reader:
         if (end_offset := _archived_end(replica.log, latest_offset)) is None:
             return local
         try:
-            lookups, low_ms = self.remote().lookups, local.timestamp_ms if local else 0
+            lookups = self.remote().lookups
+            low_ms = local.timestamp_ms if local else 0
             return await lookups.find_newest(replica.log, low_ms, end_offset) or local
         except StorageError as error:
             raise replica.read_error(error) from None
@@ -246,7 +249,8 @@ class Reader:
     ) -> tuple[int, int]:
         """Return the offset for ``find_last``, and the bytes that were read. A log can only be read
         forwards, so this reads growing windows, each of which ends where the last one began."""
-        window, size = count, 0
+        window = count
+        size = 0
         with suppress(OffsetOutOfRangeError):  # Retention has deleted the earlier records.
             while (start := max(end - window, replica.log.start_offset)) < end:
                 found: list[range] = []
@@ -264,7 +268,8 @@ class Reader:
                     if len(offsets) >= count:
                         return offsets[-count], size
                     count -= len(offsets)
-                end, window = start, 2 * window
+                end = start
+                window = 2 * window
         return 0, size
 
     # Searches, whose workers read the files themselves
@@ -335,7 +340,8 @@ class Reader:
         stop_offset: int = NO_STOP,
         verified: bool = True,
     ) -> Run:
-        log, end_offset = replica.log, self.end_offset(replica, isolation)
+        log = replica.log
+        end_offset = self.end_offset(replica, isolation)
         # Retention and compaction may replace the index during the read. This one is complete below
         # the end offset, and keeps the transactions of every batch that the read can still find.
         index = log.aborted

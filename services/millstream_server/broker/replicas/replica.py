@@ -128,7 +128,8 @@ class Replica:
     def check_append(self, append: Append) -> None:
         """Raise ServiceError if this replica may not take the append now (invariants 11, 13). The
         result is valid for the current event loop iteration."""
-        context, state = self._context, self.state
+        context = self._context
+        state = self.state
         if self.log.failure is not None:
             raise self._offline_error(self.log.failure, append.leader_epoch)
         state.check_produce(append.leader_epoch, append.acks_all)
@@ -146,12 +147,17 @@ class Replica:
     def append(self, append: Append) -> None:
         """Append checked batches, right after ``check_append``; ``append.done`` is called when they
         are acknowledged. Raises ServiceError if nothing was appended."""
-        context, state = self._context, self.state
+        context = self._context
+        state = self.state
         append.acknowledged_epoch = state.leader_epoch
         append.log_start_offset = self.log.start_offset
         append.log_append_time = self.settings.log_append_time
-        batches, now_ms = append.batches, context.clock.monotonic_ms()
-        new, headers, size, idempotent = len(batches), [], 0, False
+        batches = append.batches
+        now_ms = context.clock.monotonic_ms()
+        new = len(batches)
+        headers = []
+        size = 0
+        idempotent = False
         for batch in batches:
             headers.append(batch.header)
             size += len(batch.data)
@@ -174,7 +180,9 @@ class Replica:
     def append_marker(self, append: Append, marker: Marker) -> None:
         """Like ``append``, for a marker. It may use the disk's reserve, because an open transaction
         stalls the partition's consumers."""
-        context, state, data = self._context, self.state, marker_batch(marker)
+        context = self._context
+        state = self.state
+        data = marker_batch(marker)
         context.disk.reserve_space(len(data), state, essential=True)
         try:
             batches = [IncomingBatch(data, parse_header(data))]
@@ -227,7 +235,10 @@ class Replica:
         return ServiceError(reason, f"producer {producer_id}: {message}")
 
     def _write(self, append: Append, batches: Sequence[IncomingBatch], size: int) -> None:
-        context, state, log, settings = self._context, self.state, self.log, self.settings
+        context = self._context
+        state = self.state
+        log = self.log
+        settings = self.settings
         if settings.log_append_time != settings.original_log_append_time:
             batches = [retyped(batch) for batch in batches]
         context.disk.reserve_space(size, state, essential=self.internal)
@@ -270,7 +281,8 @@ class Replica:
             if self.state.forget(append):
                 self._answer(append, failure)
             return
-        state, written_end = self.state, self.log.written_end_offset
+        state = self.state
+        written_end = self.log.written_end_offset
         # The first callback of a write completes all of its appends.
         if written_end != state.written_end_offset or synced_end > state.synced_end_offset:
             self.deliver(state.written(written_end, synced_end))
@@ -315,7 +327,8 @@ class Replica:
 
     def lose_readers(self, error: ServiceError) -> None:
         """Notify clients and followers that the partition can no longer be read on this broker."""
-        readers, self.readers = tuple(self.readers), {}
+        readers = tuple(self.readers)
+        self.readers = {}
         for reader in readers:
             reader.lost(error)
         for follower in tuple(self._followers):
@@ -344,7 +357,8 @@ class Replica:
 
     def note_failure(self, error: StorageError) -> ServiceError:
         """Take the log or the disk offline if necessary, and return the error for the client."""
-        disk, directory = self._context.disk, self._context.directory
+        disk = self._context.disk
+        directory = self._context.directory
         failure = self._client_error(error)
         if disk.note_refusal(error):
             if isinstance(error, DiskFullError):
@@ -395,14 +409,16 @@ class Replica:
     def last_stable_offset(self) -> int:
         """The offset below which every transaction has a committed marker. It moves only when the
         high watermark or the log start offset does. Any thread may read it."""
-        high_watermark, log = self.state.high_watermark, self.log
+        high_watermark = self.state.high_watermark
+        log = self.log
         return log.stable_offset(high_watermark) if log.unstable.starts else high_watermark
 
     def transaction_age_ms(self, now_ms: int) -> int | None:
         """Return the age of the oldest transaction that holds back the last stable offset, or None
         if there is none or this replica is not the leader. ``now_ms`` is wall-clock time. Any
         thread may call this."""
-        state, unstable = self.state, self.log.unstable
+        state = self.state
+        unstable = self.log.unstable
         if not (unstable.starts and state.leading):
             return None
         oldest = unstable.oldest(state.high_watermark)

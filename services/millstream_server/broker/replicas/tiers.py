@@ -10,7 +10,8 @@ def archived_end(context: BrokerContext, replica: Replica) -> int:
     Two logs that have the same leader epoch at an offset are equal up to it (KIP-101). After an
     unclean election, the archive may hold other records at this log's offsets.
     """
-    log, state = replica.log, replica.state
+    log = replica.log
+    state = replica.state
     pointer = context.cluster.image.archive.pointer(*log.key)
     if pointer is None or not pointer.segment_count:
         return 0

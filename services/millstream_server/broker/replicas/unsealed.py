@@ -18,7 +18,8 @@ def is_in_isr(context: BrokerContext, replica: Replica) -> bool:
 
 def lasting_bytes(context: BrokerContext, replica: Replica) -> int | None:
     """Return how many unsealed bytes count in full towards the size limits, or None if all do."""
-    backlog, key = context.sealing.lasting_backlog, replica.log.key
+    backlog = context.sealing.lasting_backlog
+    key = replica.log.key
     if not (is_sealing(context, replica) or backlog.awaits_compaction(key)):
         return None
     if not is_in_isr(context, replica):

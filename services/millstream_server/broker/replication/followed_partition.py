@@ -156,7 +156,8 @@ class FollowedPartition:
     def mode_may_have_changed(self) -> None:
         """Handle a change of the flush mode to fsync. Earlier writes must then be synced and
         reported, or the leader never counts them (invariant 10, the high watermark)."""
-        before, self._fsync = self._fsync, self.replica.state.fsync
+        before = self._fsync
+        self._fsync = self.replica.state.fsync
         if before or not self._fsync:
             return
 
@@ -319,12 +320,14 @@ class FollowedPartition:
     def _restart(self, offset: int, producers: bytes = b"") -> None:
         """Replace all records and all producer state. This runs on the writer thread."""
         self._log.restart(offset, producers)
-        self._inherited_end, self._producers_at = 0, -1
+        self._inherited_end = 0
+        self._producers_at = -1
 
     def _skip_evicted(self, part: EvictedPart, producers: bytes) -> None:
         """Continue at the leader's local log start offset. This runs on the writer thread."""
         self._log.skip_evicted(part, producers)
-        self._inherited_end, self._producers_at = 0, -1
+        self._inherited_end = 0
+        self._producers_at = -1
 
     def _take_frames(self, push: Any, frames: bytes, lane: FollowerLane) -> None:
         size = len(frames)
@@ -359,7 +362,9 @@ class FollowedPartition:
     def _stage(self) -> None:
         """Stage the accepted runs. A new leader epoch is made durable before its first append
         (invariant 9, durable epochs)."""
-        log, writer, bulk = self._log, self._context.writer, self._bulk_writes
+        log = self._log
+        writer = self._context.writer
+        bulk = self._bulk_writes
         while self._runs and not log.epoch_pending:
             run, lane, size = self._runs[0]
             if log.unstable.starts and (start := self._undecidable_start(run)) is not None:
@@ -399,7 +404,8 @@ class FollowedPartition:
             writer.submit(log, staged, bulk.begun(size, done) if in_bulk else done)
 
     def _should_wait_for_sealing(self) -> bool:
-        context, replica = self._context, self.replica
+        context = self._context
+        replica = self.replica
         if replica.internal or not (is_sealing(context, replica) and context.disk.is_tight):
             return False
         state = context.cluster.image.partition(*self.key)
@@ -446,7 +452,8 @@ class FollowedPartition:
             self._session.report_soon(self)
 
     def _update_replica(self) -> None:
-        log, state = self._log, self.replica.state
+        log = self._log
+        state = self.replica.state
         state.replicated(
             log.end_offset,
             log.written_end_offset,
@@ -500,7 +507,8 @@ class FollowedPartition:
         self._begin_later(_FAILURE_RETRY_S)
 
     def _rejected(self, reason: str, push: Any) -> None:
-        log, start = self._log, push.log_start_offset
+        log = self._log
+        start = push.log_start_offset
         empty = log.local_start_offset == log.end_offset
         if reason == Reason.OFFSET_OUT_OF_RANGE and (empty or start >= log.end_offset):
             # Discard the log and restart at the leader's offset. Either the leader has deleted all

@@ -85,6 +85,7 @@ class FollowedPartitions:
 
     async def close(self) -> None:
         """Close the sessions with all leaders."""
-        links, self._links = list(self._links.values()), {}
+        links = list(self._links.values())
+        self._links = {}
         self._followed.clear()
         await asyncio.gather(*(link.close() for link in links), *self._closing)

@@ -27,5 +27,6 @@ class FollowerLane:
 
     def take_credit(self) -> int:
         """Return the credit to send with the next message, and reset it."""
-        due, self._credit_due = self._credit_due, 0
+        due = self._credit_due
+        self._credit_due = 0
         return due

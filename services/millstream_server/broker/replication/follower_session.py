@@ -161,7 +161,8 @@ class FollowerSession:
 
     def _reject_ahead(self) -> None:
         self._ahead_timer = None
-        ahead, self._ahead = self._ahead, {}
+        ahead = self._ahead
+        self._ahead = {}
         for position, error in ahead.values():
             self._reject(position, error)
 
@@ -202,7 +203,8 @@ class FollowerSession:
                 Reason.UNKNOWN_LEADER_EPOCH, "this broker does not know the partition epoch yet"
             )
         last_epoch = position.begin.last_epoch if position.begin.HasField("last_epoch") else None
-        end, synced_end = position.end_offset, position.synced_end_offset
+        end = position.end_offset
+        synced_end = position.synced_end_offset
         if synced_end > end:
             raise ServiceError(
                 Reason.INVALID_REQUEST,
@@ -243,7 +245,8 @@ class FollowerSession:
         cursor = self._cursors.get((position.topic_id, position.partition))
         if cursor is None:
             return  # the round has ended, and the follower has been notified
-        state, transfer = cursor.replica.state, cursor.transfer
+        state = cursor.replica.state
+        transfer = cursor.transfer
         if not state.leading or position.leader_epoch != state.leader_epoch:
             state.check_epoch(position.leader_epoch)
         transfer.reported(position.end_offset, position.synced_end_offset)
@@ -256,7 +259,8 @@ class FollowerSession:
     def _take_report(
         self, cursor: FollowerCursor, position: pb.FollowerPosition, *, began: bool = False
     ) -> None:
-        replica, transfer = cursor.replica, cursor.transfer
+        replica = cursor.replica
+        transfer = cursor.transfer
         state = replica.state
         mark = state.high_watermark
         outcomes = state.follower_reported(
@@ -327,7 +331,8 @@ class FollowerSession:
     def _take_notices(self) -> Entries:
         sizes = list(accumulate(len(entry[-1]) for entry in self._notices))
         count = bisect_left(sizes, _NOTICE_BYTES_MAX) + 1
-        entries, self._notices = self._notices[:count], self._notices[count:]
+        entries = self._notices[:count]
+        self._notices = self._notices[count:]
         if self._notices:
             self._tail.wake()
         return entries

@@ -120,7 +120,8 @@ class LeaderLink:
 
     async def close(self) -> None:
         """Close the session."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         self._disconnect()
         if task is not None:
             task.cancel()

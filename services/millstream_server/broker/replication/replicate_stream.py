@@ -32,7 +32,8 @@ async def serve_lane(leader: Leader, stream: Stream, caller: Caller, soon: Soon)
         return
     hello = _hello(first)
     caller.check_is_node(hello.follower_id)
-    session, lane = leader.open(hello), hello.lane
+    session = leader.open(hello)
+    lane = hello.lane
     outlet = Outlet(stream, soon, partial(session.next_message, lane))
     reason = ServiceError(Reason.UNAVAILABLE, "one of the session's two streams was closed")
     try:

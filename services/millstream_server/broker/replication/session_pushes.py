@@ -80,7 +80,8 @@ class FollowerCursor(PushedPartition):
     def read_newest(self, bytes_max: int) -> Run | None:
         """Return all records that the peer lacks, if they are in memory and ready to be sent.
         A transfer on the catch-up lane must change lanes first."""
-        transfer, end_offset = self.transfer, self.replica.state.written_end_offset
+        transfer = self.transfer
+        end_offset = self.replica.state.written_end_offset
         if transfer.lane is not _TAIL:
             return None
         run = self.replica.log.read_recent(transfer.next_offset, bytes_max, end_offset)
@@ -89,7 +90,8 @@ class FollowerCursor(PushedPartition):
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read the next records for the follower. Raises BeginElsewhere if they do not start at the
         offset that the follower needs."""
-        replica, next_offset = self.replica, self.transfer.next_offset
+        replica = self.replica
+        next_offset = self.transfer.next_offset
         end_offset = replica.state.written_end_offset
         run = read_run(replica.log, offset, bytes_max, end_offset, verified=not self.trusted)
         if run.first_offset < next_offset:
@@ -100,7 +102,8 @@ class FollowerCursor(PushedPartition):
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
         """Advance the transfer past a run that is being sent, and return the run's entry."""
-        replica, transfer = self.replica, self.transfer
+        replica = self.replica
+        transfer = self.transfer
         before = transfer.next_offset - 1
         known = before >= replica.log.start_offset
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
@@ -123,14 +126,17 @@ class FollowerCursor(PushedPartition):
     def _producers(self) -> bytes:
         """Return a snapshot of the producer state if the earlier records are not on this disk, so
         that the follower cannot rebuild the state from them."""
-        log, offset = self.replica.log, self.transfer.next_offset
+        log = self.replica.log
+        offset = self.transfer.next_offset
         return log.producers_before(offset) if offset <= log.local_start_offset else b""
 
     def moved(self) -> None:
         """Handle a change of the written end offset, high watermark, log start offset or leader."""
         if self.closed:
             return
-        replica, transfer, pushes = self.replica, self.transfer, self._pushes
+        replica = self.replica
+        transfer = self.transfer
+        pushes = self._pushes
         state = replica.state
         if not state.leading or state.leader_epoch != transfer.leader_epoch:
             try:
@@ -199,7 +205,8 @@ class LaneQueue(PushQueue[FollowerCursor]):
             self._throttle.pushed(len(run.data))
 
     def _limit(self, cursor: FollowerCursor) -> int:
-        image, follower_id = self._context.cluster.image, cursor.session.follower_id
+        image = self._context.cluster.image
+        follower_id = cursor.session.follower_id
         return self._throttle.limit(image, cursor.key, follower_id, self._lane)
 
 

@@ -37,7 +37,8 @@ class ColdReads:
         passed_s = now_s - self._new_since_s
         if passed_s >= _RECENT_S:
             self._new_per_s = self._new_bytes / passed_s
-            self._new_bytes, self._new_since_s = 0, now_s
+            self._new_bytes = 0
+            self._new_since_s = now_s
         return self._new_per_s if now_s - self._written_at_s <= _RECENT_S else 0.0
 
     def wait_s(self, now_s: float) -> float:

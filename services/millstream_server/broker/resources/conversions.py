@@ -64,7 +64,8 @@ class Conversions:
         """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
         is expensive, only the first batches are returned. The result may be larger than the run.
         Raises StorageError and ServiceError."""
-        log, dated = replica.log, has_append_time(run, replica.settings)
+        log = replica.log
+        dated = has_append_time(run, replica.settings)
         pieces: list[bytes | memoryview] = []
         size = records = 0
         for frame, header in _batches(log, run):
@@ -84,7 +85,8 @@ class Conversions:
     def is_quick(self, replica: SourceReplica, run: Run, *, for_kafka: bool) -> bool:
         """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises
         the same errors."""
-        size, dated = 0, for_kafka and has_append_time(run, replica.settings)
+        size = 0
+        dated = for_kafka and has_append_time(run, replica.settings)
         for _, header in _batches(replica.log, run):
             if header.is_kafka != for_kafka and (replica.log.key, header, dated) not in self._kept:
                 size += header.size
@@ -104,7 +106,8 @@ class Conversions:
             if bytes_max <= 0 or part.next_offset >= stop_offset:
                 break
         data = b"".join([part.data for part in taken])
-        first, end = taken[0].base_offset, taken[-1].next_offset
+        first = taken[0].base_offset
+        end = taken[-1].next_offset
         stored = run.stored_bytes or len(run.data)
         stored = stored * (end - first) // max(1, run.next_offset - run.first_offset)
         return Run(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)

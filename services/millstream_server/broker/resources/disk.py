@@ -66,7 +66,8 @@ class DiskSpace:
         """Record that a write failed on a full disk, and reject appends until the next retry.
         Return True if they were not already being rejected for this reason."""
         changed = now_ms >= self._full_until_ms
-        self._full, self.was_short = message, True
+        self._full = message
+        self.was_short = True
         self._full_until_ms = now_ms + self._retry_ms
         return changed
 
@@ -304,7 +305,8 @@ class Disk:
             self.reserve_bytes = self._space.reserve_of(self.total_bytes)
             self._short_at_bytes = self._full_at_bytes - short_below_bytes(self.total_bytes)
         if not self.is_short:
-            rejected, self._shares = self._shares.exhausted, DiskShares()
+            rejected = self._shares.exhausted
+            self._shares = DiskShares()
             self._log_accepted(rejected)
         if not self._space.note_usage(self.total_bytes, free_bytes):
             return

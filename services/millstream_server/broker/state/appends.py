@@ -26,7 +26,8 @@ class Join(Struct, eq=False):
     def finish(self) -> None:
         """Notify the waiting appends, after ``number`` or ``error`` has been set."""
         self.is_finished = True
-        callbacks, self.callbacks = self.callbacks, []
+        callbacks = self.callbacks
+        self.callbacks = []
         for callback in callbacks:
             callback()
 
@@ -112,7 +113,8 @@ class WaitingAppends:
     def acknowledge(self, high_watermark: int, own_end: int) -> list[Outcome]:
         """Remove and acknowledge the appends that these offsets cover."""
         outcomes: list[Outcome] = []
-        for_all, for_leader = self.for_all, self.for_leader
+        for_all = self.for_all
+        for_leader = self.for_leader
         while for_all and for_all[0].last_offset < high_watermark:
             outcomes.append((for_all.popleft(), None))
         while for_leader and for_leader[0].last_offset < own_end:

@@ -70,7 +70,8 @@ class FollowerProgress:
         """After a report, record whether and when the follower was caught up."""
         now = (leader_end, now_ms)
         if end >= leader_end:
-            self.caught_up_ms, self.caught_up_once = now_ms, True
+            self.caught_up_ms = now_ms
+            self.caught_up_once = True
             self._earlier = now
         elif end >= self._latest[0]:
             self._caught_up(self._latest[1])

@@ -116,7 +116,8 @@ class Partition:
         role = TRANSITIONS.get((self.role, event))
         if role is None:
             raise IllegalTransitionError(f"{event.value} while {self.role.value}")
-        self.role, self.leading = role, role is Role.LEADING
+        self.role = role
+        self.leading = role is Role.LEADING
 
     def elect(
         self, state: PartitionState, end_offset: int, synced_end_offset: int

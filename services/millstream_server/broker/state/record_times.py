@@ -26,7 +26,8 @@ def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_m
     """Check the timestamp of every record in batches whose payloads are valid. Decompresses them,
     so call it on a thread. Raises InvalidTimestamp."""
     for batch in batches:
-        data, header = batch.data, batch.header
+        data = batch.data
+        header = batch.header
         deltas_ms, _ = times_of(uncompressed(data, header), header)
         times_ms = {header.base_timestamp_ms + delta for delta in deltas_ms or (0,)} - {_NONE}
         for time_ms in (min(times_ms), max(times_ms)) if times_ms else ():
@@ -39,7 +40,8 @@ def timestamp_warning(batches: Sequence[IncomingBatch], now_ms: int, retention_m
     is negative if retention is unlimited."""
     for batch in batches:
         header = batch.header
-        first_ms, last_ms = header.base_timestamp_ms, header.max_timestamp_ms
+        first_ms = header.base_timestamp_ms
+        last_ms = header.max_timestamp_ms
         if first_ms == _NONE:
             continue
         if first_ms < _SECONDS_MAX:

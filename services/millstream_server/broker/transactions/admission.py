@@ -51,7 +51,8 @@ class Admission:
             self._resume(key)
 
     def _resume(self, key: _Key) -> None:
-        replica, waiting = key[0], self._waiting[key]
+        replica = key[0]
+        waiting = self._waiting[key]
         while waiting:
             append = waiting[0]
             try:
@@ -72,7 +73,8 @@ class Admission:
 
 def _needs_join(replica: Replica, append: Append) -> bool:
     """Return False if the transaction is open in the log, or the log already has the batches."""
-    producers, last = replica.log.producers, append.batches[-1].header
+    producers = replica.log.producers
+    last = append.batches[-1].header
     state = producers.get(last.producer_id)
     if state is None or state.epoch != last.producer_epoch:
         return True

@@ -55,7 +55,8 @@ class TransactionJoiner:
 
     def begin(self, append: Append) -> Join:
         """Add the partition of an append to the next call for its producer."""
-        header, config = append.batches[0].header, self._context.config
+        header = append.batches[0].header
+        config = self._context.config
         producer = _Producer(
             append.transactional_id, header.producer_id, header.producer_epoch, append.from_kafka
         )

@@ -78,7 +78,8 @@ class MarkerServicer:
 
 
 def _check_request(request: pb.WriteMarkersRequest) -> None:
-    outcome, problem = request.outcome, ""
+    outcome = request.outcome
+    problem = ""
     if not 0 < outcome.producer_id <= _SIGNED_MAX:
         problem = f"outcome.producer_id {outcome.producer_id} is out of range"
     elif request.HasField("hanging_start_offset"):
@@ -104,7 +105,8 @@ def _end_transaction(replica: Replica, append: Append, outcome: pb.TransactionOu
 def _abort_of_hanging(replica: Replica, request: pb.WriteMarkersRequest) -> Marker:
     """Return a marker that changes neither the producer's epoch nor the number of its last
     transaction, because only its coordinator may advance them. Raises ServiceError."""
-    producer_id, start_offset = request.outcome.producer_id, request.hanging_start_offset
+    producer_id = request.outcome.producer_id
+    start_offset = request.hanging_start_offset
     state = replica.log.producers.get(producer_id)
     if state is None or state.open is None or state.open.start_offset != start_offset:
         raise ServiceError(

@@ -60,7 +60,8 @@ class ErasureContext(Struct, frozen=True):
         self, topic: str, partition: int, method: str, request: Any, timeout_s: float = _TIMEOUT_S
     ) -> Any:
         """Call a partition's leader, and wait for a failover as long as a search does."""
-        broker, deadline_ms = self.replicas.context, None
+        broker = self.replicas.context
+        deadline_ms = None
         while self.image.backups.is_importing and self.image.topic(topic) is None:
             with suppress(ServiceError):
                 await broker.cluster.wait_for_version(self.image.version + 1)
@@ -81,7 +82,8 @@ class ErasureContext(Struct, frozen=True):
         self, topic_ids: Iterable[bytes] = ()
     ) -> dict[int, pb.DescribeErasingResponse | None]:
         """Return the response of every registered broker, or None for a broker that is down."""
-        request, nodes = pb.DescribeErasingRequest(topic_ids=topic_ids), self.image.nodes
+        request = pb.DescribeErasingRequest(topic_ids=topic_ids)
+        nodes = self.image.nodes
 
         async def describe(node_id: int) -> Any:
             try:

@@ -33,7 +33,8 @@ class ErasureLedger:
         self._context = context
         self._broker = context.replicas.context
         self._log = log
-        self._append_lock, self._decode_lock = asyncio.Lock(), asyncio.Lock()
+        self._append_lock = asyncio.Lock()
+        self._decode_lock = asyncio.Lock()
         # Kept, so that backups continue while ``__erasures`` has no leader.
         self._stored: dict[int, bytes] = {}
         self._decoded: dict[int, Erasure] = {}

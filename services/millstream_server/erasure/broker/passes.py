@@ -68,7 +68,8 @@ class PassRunner:
             else:
                 backoff.reset()
                 await asyncio.sleep(_POLL_S)
-        self._passes, self.problems = {}, {}
+        self._passes = {}
+        self.problems = {}
 
     async def _attempt(
         self, step: Callable[[metadata_pb.Erasure], Awaitable[None]], erasure: metadata_pb.Erasure
@@ -108,7 +109,9 @@ class PassRunner:
 
     async def _finish(self, erasure: metadata_pb.Erasure) -> None:
         await self._wipe_all(erasure)  # Leaders may have changed during the other erasures.
-        broker, number, current = self._broker, erasure.number, self._passes[erasure.number]
+        broker = self._broker
+        number = erasure.number
+        current = self._passes[erasure.number]
         # A former replica must reach the trash, where ``ReplicaWiper.finish`` finds it.
         open_logs = [log.key for log in broker.directory.all_logs()]
         if has_former_replica(erasure, self._context.image, broker.node_id, open_logs):
@@ -129,7 +132,8 @@ class PassRunner:
         current: PassProgress,
     ) -> None:
         erased = partitions.get(key, NO_OFFSETS)
-        context, epoch = self._context, topic.partitions[key.partition].leader_epoch
+        context = self._context
+        epoch = topic.partitions[key.partition].leader_epoch
         if context.image.backups.source(*key) is not None:
             raise _waiting("the partition is being restored")
         leader_id = context.routing.leader(topic, key.partition)
@@ -144,7 +148,8 @@ class PassRunner:
         if leader_id == self._broker.node_id:
             only_set_aside = partitions.get(set_aside_id(*key), NO_OFFSETS)
             found |= await self.wiper.wipe_archive(replica, erased, only_set_aside)
-        current.found, current.wiped[key] = found, epoch
+        current.found = found
+        current.wiped[key] = epoch
 
     async def _check_reconciled(
         self, replica: Replica, leader_id: int, erased: ErasedOffsets

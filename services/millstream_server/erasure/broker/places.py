@@ -28,8 +28,10 @@ from millstream_server.storage.model.log_key import LogKey
 async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogConfig] | None:
     """Return a partition of the continuous backup with its timestamp type, or None if the backup
     lacks it. Raises StoreError and StorageError."""
-    context, image = replicas.context, replicas.context.cluster.image
-    if (commit := image.backups.commit) is None:
+    context = replicas.context
+    image = replicas.context.cluster.image
+    commit = image.backups.commit
+    if commit is None:
         return None
     if not context.archiving.is_configured:
         raise StorageError(f"node {context.node_id} has no archive.url to read the backup")
@@ -55,7 +57,8 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogC
 async def has_unscanned_backup(replicas: Replicas, replica: Replica) -> bool:
     """Return True if the continuous backup has records that a leader's log has lost. Raises
     ServiceError."""
-    context, log = replicas.context, replica.log
+    context = replicas.context
+    log = replica.log
     backup = backups_by_key(await committed_point(context)).get(log.key)
     state = LogState(
         log_start_offset=log.start_offset,
@@ -84,7 +87,8 @@ async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[L
 async def committed_point(broker: BrokerContext) -> Point | None:
     """Return the point of the continuous backup, if there is one. Raises ServiceError."""
     image = broker.cluster.image
-    if (commit := image.backups.commit) is None:
+    commit = image.backups.commit
+    if commit is None:
         return None
     problem = f"broker {broker.node_id} cannot read the continuous backup, so nothing was erased"
     archive = binding_of(broker)

@@ -58,10 +58,8 @@ class PlannedErasure:
         context = self._context
         await context.routing.refresh()
         check_backups_allowed(context.image.metadata_version)
-        candidates, log_topics = (
-            await self._candidates(),
-            context.replicas.context.config.log_topics,
-        )
+        candidates = await self._candidates()
+        log_topics = context.replicas.context.config.log_topics
         targets, warnings = select_targets(
             self.wanted.topics, candidates, context.image, log_topics, access
         )
@@ -96,7 +94,8 @@ class PlannedErasure:
 
     async def _candidates(self) -> list[Target]:
         broker = self._context.replicas.context
-        point, image = await committed_point(broker), self._context.image
+        point = await committed_point(broker)
+        image = self._context.image
         existing = [
             Target(
                 topic.name,

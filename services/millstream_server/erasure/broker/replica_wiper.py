@@ -62,10 +62,13 @@ class ReplicaWiper:
     async def wipe_replica(self, replica: Replica, erased: ErasedOffsets) -> bool:
         """Durably remove the erased records from a log's folder, and all records outside of the
         log, which no search can have found. Return True if the log had erased records."""
-        log, is_found = replica.log, False
+        log = replica.log
+        is_found = False
         with _as_service_error(replica):
             log.check()
-            offset, end_offset, generation = 0, log.end_offset, log.generation
+            offset = 0
+            end_offset = log.end_offset
+            generation = log.generation
             while offset < end_offset:
                 async with self._rewriter.turn:
                     if log.generation != generation:
@@ -90,7 +93,8 @@ class ReplicaWiper:
         return None if segment is log.segments.active else segment
 
     async def _wipe_segment(self, log: Log, segment: Segment, erased: ErasedOffsets) -> bool:
-        context, generation = self._context, log.generation
+        context = self._context
+        generation = log.generation
         job = log.sealer.find_erased(segment, erased)
         found = await context.sealing.rewrites.run(job) if job.erased else None
         plan = await run_job(
@@ -135,7 +139,8 @@ class ReplicaWiper:
     ) -> bool:
         """Remove the erased records from the archive. A leader calls this after ``wipe_replica``,
         so that it cannot upload them again. Return True if a segment had erased records."""
-        context, log = self._context, replica.log
+        context = self._context
+        log = replica.log
         if not (replica.settings.tiering or context.cluster.image.archive.pointer(*log.key)):
             return False
         is_found = await context.archiving.erase(log.key, erased, only_set_aside)
@@ -166,12 +171,14 @@ class ReplicaWiper:
             pool.restart()
 
     async def _drop_block_cache(self) -> None:
-        files, folder = self._directory.files, f"{self._directory.path}/{CACHE_FOLDER}"
+        files = self._directory.files
+        folder = f"{self._directory.path}/{CACHE_FOLDER}"
         names = []
         with suppress(FileNotFoundError):
             names = await run_job(self._thread, partial(files.list_directory, folder))
         paths = [f"{folder}/{name}" for name in names]
-        if (archived := self._replicas.reader.archived) is not None:
+        archived = self._replicas.reader.archived
+        if archived is not None:
             archived.forget()
         if paths:  # An earlier process may have left files that the cache does not know.
             self._directory.trash.take(paths)

@@ -102,7 +102,8 @@ def errors_into(*results: Result) -> Iterator[None]:
         yield
     except ServiceError as error:
         for result in results:
-            result.error_code, result.error_message = error.reason.kafka_code, error.message
+            result.error_code = error.reason.kafka_code
+            result.error_message = error.message
             if "quota" in error.metadata:
                 result.error_code = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 

@@ -71,7 +71,8 @@ def topic_entries(
         _INERT_DEFAULTS | effective(own, shared)
         for own, shared in ((mark, {}), (mark, defaults), (configs, defaults))
     )
-    entries, chosen = [], as_set(configs)
+    entries = []
+    chosen = as_set(configs)
     for name, value in of_topic.items():
         if name in _REMOVED and name not in chosen:
             continue

@@ -24,7 +24,8 @@ from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Resource
 
 # Kafka's numbers for kinds of resources, and for operations on a setting.
-_TOPIC, _BROKER = 2, 4
+_TOPIC = 2
+_BROKER = 4
 _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 _resource = attrgetter("resource_type", "resource_name")
 

@@ -41,7 +41,8 @@ _COUNTED_CLIENTS_MAX = 10_000
 _KEPT_RESPONSES_MAX = 256
 _KEPT_BYTES_MAX = 8 * 1024 * 1024
 _JAVA_CONSUMER = re.compile(r"console-consumer|consumer-(?!.*producer).*-[0-9]+")
-_BROKER_ENDPOINTS, _CONTROLLER_ENDPOINTS = 1, 2
+_BROKER_ENDPOINTS = 1
+_CONTROLLER_ENDPOINTS = 2
 
 # A topic's name or its id.
 _Wanted = str | bytes
@@ -112,7 +113,8 @@ class Discovery:
         if not call.listener:  # ListenerWarnings reports the named listeners
             self._report_missing_listeners()
         response = _response(self._plane.image, request_key, errors, self._departures, access)
-        amendments, call.amendments = call.amendments, ()
+        amendments = call.amendments
+        call.amendments = ()
         for amend in amendments:
             amend(response)
         pieces: Pieces = []

@@ -25,7 +25,8 @@ from millstream_server.kafka.protocol.messages.elect_leaders import (
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import TOPIC, Operation
 
-_PREFERRED, _UNCLEAN = 0, 1
+_PREFERRED = 0
+_UNCLEAN = 1
 _KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_KIND_UNCLEAN}
 
 

@@ -43,11 +43,14 @@ def listed_topic(
         unlisted = ErrorCode.LISTENER_NOT_FOUND
     partitions = []
     for partition in topic.partitions:
-        leader_id, code = partition.leader_id, ErrorCode.NONE
+        leader_id = partition.leader_id
+        code = ErrorCode.NONE
         if leader_id is None:
-            leader_id, code = _NO_NODE, ErrorCode.LEADER_NOT_AVAILABLE
+            leader_id = _NO_NODE
+            code = ErrorCode.LEADER_NOT_AVAILABLE
         elif leader_id not in listed:
-            leader_id, code = _NO_NODE, unlisted
+            leader_id = _NO_NODE
+            code = unlisted
         partitions.append(
             MetadataResponsePartition(
                 error_code=code,

@@ -54,7 +54,8 @@ class Logs:
             for topic in request.topics
             for partition in topic.partitions
         }
-        results, deletions = {}, {}
+        results = {}
+        deletions = {}
         for place, offset in offsets.items():
             name, number = place
             code = self._deletion_error(place, offset)

@@ -35,7 +35,8 @@ async def alter_reassignments(
         for topic in request.topics
         for partition in topic.partitions
     }
-    results, moves = {}, {}
+    results = {}
+    moves = {}
     for place, replicas in requested.items():
         results[place] = alter.ReassignablePartitionResponse(partition_index=place[1])
         with errors_into(results[place]):

@@ -59,7 +59,8 @@ def admin_routes(
     topic_admin = Topics(changes, config, plane.retention)
     configs = Configs(images, changes, config, node_id, plane.retention)
     logs = Logs(plane, changes, config, broker)
-    cluster, grpc_rows = always(CLUSTER), METADATA_SERVICE.rows
+    cluster = always(CLUSTER)
+    grpc_rows = METADATA_SERVICE.rows
     return [
         Route(
             ENCODED_METADATA,

@@ -32,7 +32,8 @@ from millstream_server.runtime.rpc.account import PARTITIONS
 # This number of partitions or replicas means: use the default, or the explicit assignments.
 _NOT_GIVEN = -1
 # Older versions do not know THROTTLING_QUOTA_EXCEEDED, so they wait for the quota (KIP-599).
-_CREATE_TOPICS_WITH_QUOTA_ERROR, _CREATE_PARTITIONS_WITH_QUOTA_ERROR = 6, 3
+_CREATE_TOPICS_WITH_QUOTA_ERROR = 6
+_CREATE_PARTITIONS_WITH_QUOTA_ERROR = 3
 
 
 class Topics:

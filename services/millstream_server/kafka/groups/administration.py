@@ -91,7 +91,8 @@ async def describe(
             unknown = error.reason == Reason.UNKNOWN_GROUP
             found = classic.DescribedGroup(group_id=group_id, group_state="Dead" if unknown else "")
             if not unknown or call.version >= 6:
-                found.error_code, found.error_message = code_for(error), error.message
+                found.error_code = code_for(error)
+                found.error_message = error.message
         if request.include_authorized_operations and not found.error_code:
             found.authorized_operations = authorized_operations(call.caller.access, GROUP, group_id)
         return found

@@ -48,7 +48,8 @@ class RejectionLog:
         """Log why a member was rejected, if the error needs the attention of an operator."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._until_s:
-            self._logged, self._until_s = set(), now_s + _QUIET_S
+            self._logged = set()
+            self._until_s = now_s + _QUIET_S
         line = shortened(group_id), error.reason
         if error.reason not in _LASTING or line in self._logged or len(self._logged) >= _LINES_MAX:
             return

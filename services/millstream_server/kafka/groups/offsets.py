@@ -310,5 +310,6 @@ def _delete(
     for (name, number), error in result.reply.items():
         entry = outcome.results.add(topic=name, partition=number)
         if error is not None:
-            entry.error, entry.message = error.reason.number, error.message
+            entry.error = error.reason.number
+            entry.message = error.message
     return result.with_reply(outcome)

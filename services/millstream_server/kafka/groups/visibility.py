@@ -60,7 +60,8 @@ class _Reader:
         self.version = self.number("h")
 
     def take(self, size: int) -> bytes:
-        start, self._at = self._at, self._at + size
+        start = self._at
+        self._at = self._at + size
         if self._at > len(self._data):
             raise ValueError("the data is truncated")
         return self._data[start : self._at]

@@ -28,7 +28,8 @@ class Alarm:
 
     def set(self, deadline_s: float, callback: Callable[[], None]) -> None:
         """Replace the deadline and the callback."""
-        self._deadline_s, self.callback = deadline_s, callback
+        self._deadline_s = deadline_s
+        self.callback = callback
         if self._timer is not None:
             if self._timer_s <= deadline_s:
                 return

@@ -102,7 +102,8 @@ class _Fetch(Struct, eq=False):
         self, topic_id: bytes, asked: fetch.FetchPartition, result: fetch.PartitionData
     ) -> bool:
         """Add a requested partition. Return False if its result must be sent without waiting."""
-        offset, has_rack = asked.fetch_offset, bool(self._request.rack_id)
+        offset = asked.fetch_offset
+        has_rack = bool(self._request.rack_id)
         try:
             self._isolation = kafka_isolation(self._request.isolation_level)
             replica = self._leaders.find(
@@ -238,7 +239,8 @@ class _Fetch(Struct, eq=False):
         by_id = self._exchange.call.version >= _FIRST_WITH_TOPIC_IDS
         result.error_code = partition_code(error, by_id=by_id)
         result.high_watermark = -1
-        number, listener = result.partition_index, self._exchange.call.listener
+        number = result.partition_index
+        listener = self._exchange.call.listener
         if found := self._leaders.elsewhere(topic_id, number, result.error_code, listener):
             leader, endpoint = found
             result.current_leader = fetch.LeaderIdAndEpoch(*leader)

@@ -67,14 +67,14 @@ class FetchReader:
 
     def at_once(self) -> bool:
         """Read partitions on the event loop until one needs a thread. Return True if none did."""
-        reader, isolation, read = self._reader, self._isolation, self._reader.read_kafka_quickly
+        reader = self._reader
+        isolation = self._isolation
+        read = self._reader.read_kafka_quickly
         while self._left and self._bytes < self._bytes_max:
             partition = self._left[0]
-            replica, offset, allowed = (
-                partition.replica,
-                partition.offset,
-                _AT_ONCE_BYTES - self._bytes,
-            )
+            replica = partition.replica
+            offset = partition.offset
+            allowed = _AT_ONCE_BYTES - self._bytes
             if reader.readable_bytes(replica, isolation, offset) > allowed:
                 return False
             size = max(1, min(partition.bytes_max, self._bytes_max - self._bytes, allowed))

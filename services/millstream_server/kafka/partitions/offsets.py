@@ -13,7 +13,11 @@ from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as
 from millstream_server.kafka.protocol.route import Call
 
 # Special values of the requested timestamp.
-_LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL, _LATEST_TIERED = -1, -2, -3, -4, -5
+_LATEST = -1
+_EARLIEST = -2
+_NEWEST_TIME = -3
+_EARLIEST_LOCAL = -4
+_LATEST_TIERED = -5
 _FIRST_WITH_OFFSET_NOT_AVAILABLE = 5
 
 

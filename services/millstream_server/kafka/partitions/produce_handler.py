@@ -129,7 +129,9 @@ class ProduceHandler:
         Returns the partitions in reverse order, so that ``pop`` takes them in request order, and
         whether this broker may be about to become the leader of one of them.
         """
-        leaders, parts, is_coming = self._leaders, [], False
+        leaders = self._leaders
+        parts = []
+        is_coming = False
         named: set[PartitionName] = set()
         topics: list[produce.TopicProduceResponse] = []
         pending.response.responses = topics
@@ -177,7 +179,8 @@ class ProduceHandler:
 
     def _submit_part(self, pending: _PendingKafkaProduce, part: _ProducedPartition) -> None:
         pending.left += 1
-        topic_id, number = part.topic_id, part.result.index
+        topic_id = part.topic_id
+        number = part.result.index
         records, part.records = part.records, None  # The append gets its own copy.
         part.sequences = sequences = sequences_of(records)
         try:
@@ -213,7 +216,8 @@ class ProduceHandler:
     def _done(
         self, part: _ProducedPartition, append: Append | None, refusal: ServiceError | None
     ) -> None:
-        pending, result = part.pending, part.result
+        pending = part.pending
+        result = part.result
         if refusal is not None:
             if part.sequences is not None:
                 if refusal.reason == Reason.OUT_OF_ORDER_SEQUENCE:

@@ -43,7 +43,9 @@ class Backlog:
         slow = queued_bytes * (now_s - self._sampled_s) > _SLOW_S * self.bytes
         if not (deep and slow):
             self._since_s = now_s
-        self._sampled_s, self.requests, self.bytes = now_s, 0, 0
+        self._sampled_s = now_s
+        self.requests = 0
+        self.bytes = 0
         return now_s - self._since_s
 
 

@@ -184,18 +184,22 @@ class Connection(asyncio.BufferedProtocol):
 
     def _open_session(self, guard: Guard) -> None:
         self._session = self._screen = session = Session(guard.authenticator, self._caller, self)
-        routes, limits = self._port.routes.by_key, self._port.limits
+        routes = self._port.routes.by_key
+        limits = self._port.limits
         self._handlers[routes[sasl_handshake.API.key]] = session.handshake
         self._handlers[routes[sasl_authenticate.API.key]] = session.authenticate
         if self._port.listener.authentication_mode == "required" and not self._caller.principal:
-            self.must_log_in, self._reads_far_ahead, self._is_metered = True, False, False
+            self.must_log_in = True
+            self._reads_far_ahead = False
+            self._is_metered = False
             self._frames.set_limits(limits.login_request_bytes_max, login=True)
             reason = f"the client did not log in within {limits.login_ms_max} ms"
             self._login_timer = self._loop.call_later(limits.login_ms_max / 1000, self.drop, reason)
 
     def begin_login(self, *, raw: bool) -> None:
         """Pass every frame to the session first. With ``raw``, frames have no request header."""
-        self._screen, self._is_metered = self._session, False
+        self._screen = self._session
+        self._is_metered = False
         if raw:
             self._frames.set_limits(self._port.limits.login_request_bytes_max, login=True, raw=True)
 
@@ -203,11 +207,13 @@ class Connection(asyncio.BufferedProtocol):
         """Serve the next requests as this user, or anonymously."""
         port = self._port
         assert port.guard is not None
-        self._screen, self._is_metered = None, True
+        self._screen = None
+        self._is_metered = True
         self._frames.set_limits(port.limits.request_bytes_max)
         if self._login_timer is not None:
             self._login_timer.cancel()
-            self._login_timer, self.must_log_in = None, False
+            self._login_timer = None
+            self.must_log_in = False
             self._reads_far_ahead = self._has_tls
             port.note_login(self)
         if login is not None and not self._closed:
@@ -302,7 +308,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def _take_turn(self) -> None:
         self._has_turn = True
-        frames, meter = self._frames, self._meter
+        frames = self._frames
+        meter = self._meter
         while frames.has_request and self._free():
             if (
                 meter
@@ -479,7 +486,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def check_progress(self, now_s: float) -> None:
         """Close the connection if it has been idle or stuck for too long."""
-        limits, unsent_before = self._port.limits, self._unsent_bytes
+        limits = self._port.limits
+        unsent_before = self._unsent_bytes
         self._count_held()
         if self._unsent_bytes < unsent_before:
             self._active_s = now_s

@@ -70,7 +70,8 @@ class Exchange(Struct, eq=False):
         if response is None:
             self.response = []
         else:
-            write, call = self.api.write_response, self.call
+            write = self.api.write_response
+            call = self.call
             for amend in call.amendments:
                 amend(response)
             if call.caller.account.limited:

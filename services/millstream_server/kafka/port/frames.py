@@ -59,7 +59,9 @@ class Frames:
     def clear(self) -> None:
         """Discard the received bytes."""
         self._chunks.clear()
-        self.held_bytes, self.next_bytes, self.has_request = 0, 0, False
+        self.held_bytes = 0
+        self.next_bytes = 0
+        self.has_request = False
 
     def next_key(self) -> int:
         """The API key of the next request, which must be complete."""
@@ -68,16 +70,19 @@ class Frames:
 
     def take_request(self) -> memoryview:
         """Remove the next request, which must be complete, and return it without its size field."""
-        chunks, size = self._chunks, self.next_bytes
+        chunks = self._chunks
+        size = self.next_bytes
         self.held_bytes -= size
-        self.next_bytes, self.has_request = 0, False
+        self.next_bytes = 0
+        self.has_request = False
         data = chunks.popleft()
         if len(data) < size:
             parts = [data]
             while (size := size - len(parts[-1])) > len(chunks[0]):
                 parts.append(chunks.popleft())
             last = chunks.popleft()
-            data, rest = memoryview(b"".join((*parts, last[:size]))), last[size:]
+            data = memoryview(b"".join((*parts, last[:size])))
+            rest = last[size:]
         else:
             data, rest = data[:size], data[size:]
         if rest:

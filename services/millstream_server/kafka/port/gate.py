@@ -42,17 +42,21 @@ class Gate:
         call = exchange.call
         if exchange.gate is None:
             if call.caller is not self._caller:
-                self._caller, self._callers, self._checks = call.caller, {}, 0
+                self._caller = call.caller
+                self._callers = {}
+                self._checks = 0
             if (caller := self._callers.get(route)) is None:
                 access = self._authorizer.access_of(call.caller, route.api.name, route.operation)
                 caller = self._callers[route] = call.caller._replace(access=access)
-            call.caller, exchange.gate = caller, self.begin
+            call.caller = caller
+            exchange.gate = self.begin
         access = call.caller.access
         if access.restricted:
             resources = route.resources(request)
             self._checks += len(resources)
             if self._checks > _CHECKS_MAX:
-                self._caller, self._callers = None, {}
+                self._caller = None
+                self._callers = {}
             for kind, name, operation in resources:
                 if name is None:
                     continue

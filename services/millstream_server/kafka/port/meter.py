@@ -13,7 +13,10 @@ from millstream_server.runtime.rpc.account import BYTES_OUT, PARTITIONS, REQUEST
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.security.quotas.accounts import Accounts
 
-_PRODUCE, _FETCH, _CREATE_TOPICS, _CREATE_PARTITIONS = 0, 1, 19, 37
+_PRODUCE = 0
+_FETCH = 1
+_CREATE_TOPICS = 19
+_CREATE_PARTITIONS = 37
 # JoinGroup, Heartbeat, LeaveGroup, SyncGroup and ConsumerGroupHeartbeat; SaslHandshake, ApiVersions
 # and SaslAuthenticate, which precede the login; DescribeClientQuotas and AlterClientQuotas.
 _EXEMPT = frozenset({11, 12, 13, 14, 68, 17, 18, 36, 48, 49})
@@ -70,7 +73,8 @@ class Meter:
 
     def has_throttled(self) -> bool:
         """Return True if the connection has been muted at any time since the last call."""
-        was_muted, self._was_muted = self._was_muted, self.muted
+        was_muted = self._was_muted
+        self._was_muted = self.muted
         return was_muted
 
     def close(self) -> None:
@@ -81,7 +85,8 @@ class Meter:
     def _identify(self, caller: Caller, client_id: str) -> None:
         # Otherwise a client could make one connection count for any number of client ids.
         self.accounts.disconnected(self._name)
-        self._plain, self._client_id = caller, client_id
+        self._plain = caller
+        self._client_id = client_id
         self._caller = caller._replace(account=self.accounts.of(caller, client_id))
 
     def _unmute(self) -> None:
@@ -97,5 +102,6 @@ def metered(key: int, caller: Caller, response: Any, encode: Callable[[], Pieces
         caller.account.charge(BYTES_OUT, int.from_bytes(pieces[0][:4]))
     delay_ms = caller.account.delay_ms(_REPORTED.get(key, _OTHER))
     if delay_ms and hasattr(response, "throttle_time_ms"):
-        response.throttle_time_ms, pieces = delay_ms, None
+        response.throttle_time_ms = delay_ms
+        pieces = None
     return pieces or encode()

@@ -121,7 +121,8 @@ class KafkaServer:
         )
 
     def _check_progress(self) -> None:
-        loop, limits = asyncio.get_running_loop(), self.limits
+        loop = asyncio.get_running_loop()
+        limits = self.limits
         shortest_s = min(limits.idle_ms_max, limits.stall_ms_max, limits.backlog_ms_max) / 1000
         self._timer = loop.call_later(shortest_s / _CHECKS_PER_LIMIT, self._check_progress)
         for connection in tuple(self._connections):

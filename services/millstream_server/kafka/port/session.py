@@ -86,7 +86,9 @@ class Session:
 
     def handshake(self, request: SaslHandshakeRequest, exchange: Exchange) -> None:
         """Serve SaslHandshake."""
-        code, reason, raw = ErrorCode.ILLEGAL_SASL_STATE, "", exchange.call.version == 0
+        code = ErrorCode.ILLEGAL_SASL_STATE
+        reason = ""
+        raw = exchange.call.version == 0
         if self._is_identified and (self._user is None or raw):
             reason = "a SASL login must precede all other requests"
         elif self._is_identified and request.mechanism != self._name:
@@ -99,7 +101,9 @@ class Session:
         if reason:
             self._client.refuse(self._failure(reason).message)
         else:
-            code, self._name, self.is_raw = ErrorCode.NONE, request.mechanism, raw
+            code = ErrorCode.NONE
+            self._name = request.mechanism
+            self.is_raw = raw
             self._mechanism = MECHANISMS[self._name](self._authenticator, self._caller)
             self._client.begin_login(raw=raw)
         exchange.answer(SaslHandshakeResponse(error_code=code, mechanisms=tuple(MECHANISMS)))
@@ -122,15 +126,18 @@ class Session:
         except ServiceError as error:
             self._fail(exchange, code, error)
             return
-        raw, lifetime_ms = self.is_raw, 0
+        raw = self.is_raw
+        lifetime_ms = 0
         if login is not None:
             if self._user not in (None, login.user):
                 self._fail(
                     exchange, code, self._failure("re-authentication cannot change the user")
                 )
                 return
-            self._user, self._mechanism = login.user, None
-            self._is_identified, self.is_raw = True, False
+            self._user = login.user
+            self._mechanism = None
+            self._is_identified = True
+            self.is_raw = False
             lifetime_ms = self._authenticator.lifetime_ms(login)
             self._client.complete_login(login)
         if raw:

@@ -48,7 +48,8 @@ class Screening(Struct):
         self, entries: Iterable[Any], key: Callable[[Any], Key]
     ) -> tuple[list[Any], list[tuple[Any, Denial]]]:
         """Return the allowed entries, and the other entries with their denials."""
-        allowed, denied = [], []
+        allowed = []
+        denied = []
         for entry in entries:
             if (denial := self.denied.get(key(entry))) is None:
                 allowed.append(entry)

@@ -41,7 +41,8 @@ class _Scram:
         self._begun: tuple[ScramExchange, UserCredential] | None = None
 
     async def step(self, message: bytes) -> tuple[bytes, Login | None]:
-        passwords, caller = self._passwords, self._caller
+        passwords = self._passwords
+        caller = self._caller
         if self._begun is None:
             nonce = secrets.token_hex(16).encode()
             exchange = ScramExchange(scram.HASH_NAMES[self._kind], message, nonce)

@@ -62,7 +62,8 @@ class Acls:
             return create_acls.CreateAclsResponse(results=[disabled] * len(request.creations))
         parts = [(creation, create_acls.AclCreationResult()) for creation in request.creations]
         for chunk in _chunks(parts):
-            grpc_request, accepted = pb.CreateAclsRequest(), []
+            grpc_request = pb.CreateAclsRequest()
+            accepted = []
             for creation, result in chunk:
                 with errors_into(result):
                     grpc_request.acls.append(records.acl_message(_acl_of(creation)))
@@ -136,11 +137,9 @@ def _filter_of(acl_filter: Any) -> Acl | None:
     )
     if min(kinds) < _ANY:
         raise invalid("the filter has an UNKNOWN resource type, pattern type, operation or effect")
-    principal, host, name = (
-        acl_filter.principal_filter,
-        acl_filter.host_filter,
-        acl_filter.resource_name_filter,
-    )
+    principal = acl_filter.principal_filter
+    host = acl_filter.host_filter
+    name = acl_filter.resource_name_filter
     # Kafka compares an empty string like any other, but in gRPC it would match every ACL.
     if "" in (principal, host, name):
         return None

@@ -25,7 +25,8 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
     """Each request needs the same permission as the equivalent gRPC method."""
     service = Service(security)
     acls = Acls(service, enabled=guard is not None and guard.config.authorization_mode != "off")
-    cluster, grpc_rows = always(CLUSTER), SECURITY_SERVICE.rows
+    cluster = always(CLUSTER)
+    grpc_rows = SECURITY_SERVICE.rows
     return [
         Route(
             describe_acls.API,

@@ -28,9 +28,11 @@ class SealBacklog:
 
     def update(self, size_bytes: int, age_ms: int, failure: str, now_ms: int) -> None:
         """``failure`` describes a rewrite that keeps failing, or is empty."""
-        self.size_bytes, self.age_ms = size_bytes, age_ms
+        self.size_bytes = size_bytes
+        self.age_ms = age_ms
         if age_ms < self._seal_ms + _PATIENCE_MS:
-            self._baseline, self._is_stalled = None, False
+            self._baseline = None
+            self._is_stalled = False
         elif self._baseline is None or now_ms - self._baseline.time_ms >= _PATIENCE_MS:
             self._is_stalled = (
                 self._baseline is not None and size_bytes >= self._baseline.size_bytes

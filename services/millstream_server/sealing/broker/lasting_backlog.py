@@ -64,7 +64,8 @@ class LastingBacklog:
             if current.total >= self._sample.total:
                 self._lasting = self._lasting_part(current)
             self._lows.append(current)
-            self._sample, self._sampled_ms = current, now_ms
+            self._sample = current
+            self._sampled_ms = now_ms
         self._unsealed_until_ms = {
             key: until_ms for key, until_ms in self._unsealed_until_ms.items() if until_ms > now_ms
         }

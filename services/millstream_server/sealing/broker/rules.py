@@ -33,7 +33,8 @@ class TailWatcher:
             self._began_ms = self._grew_ms = now_ms
         elif size_bytes != self._size_bytes:
             self._grew_ms = now_ms
-        self._base_offset, self._size_bytes = base_offset, size_bytes
+        self._base_offset = base_offset
+        self._size_bytes = size_bytes
 
     def is_due(self, seal_bytes: int, seal_ms: int, now_ms: int) -> bool:
         """Return True if the segment should be rolled, so that it can be sealed."""
@@ -62,7 +63,8 @@ class RewriteQueue:
 
     def put(self, key: LogKey, kind: RewriteKind) -> None:
         """Add a log, or change the urgency of a log that is already waiting."""
-        if (former := self._kinds.get(key, kind)) != kind:
+        former = self._kinds.get(key, kind)
+        if former != kind:
             del self._by_kind[former][key]
         self._kinds[key] = kind
         self._by_kind[kind][key] = None

@@ -120,7 +120,10 @@ class SealingScheduler:
 
     async def _inspect_all(self) -> None:
         clock = self._context.clock
-        size_bytes, age_ms, failure, wall_ms = 0, 0, "", clock.wall_ms()
+        size_bytes = 0
+        age_ms = 0
+        failure = ""
+        wall_ms = clock.wall_ms()
         # The backlog of a replica that catches up says nothing about the speed of sealing.
         in_sync: dict[LogKey, int] = {}
         for count, watched in enumerate(self._due_for_inspection(), start=1):
@@ -147,7 +150,8 @@ class SealingScheduler:
             self._round = list(by_key.values())
             self._rounds += 1
             self._watched = {key: known for key, known in self._watched.items() if key in by_key}
-        some, self._round = self._round[:_CHECKED_PER_PASS], self._round[_CHECKED_PER_PASS:]
+        some = self._round[:_CHECKED_PER_PASS]
+        self._round = self._round[_CHECKED_PER_PASS:]
         turns = 1 + len(some) // _UNCHANGED_PER_PASS
         due = {watched: None for watched in self._inspected if watched.idle_at is None}
         for number, replica in enumerate(some, start=self._rounds):
@@ -168,9 +172,11 @@ class SealingScheduler:
 
     def _inspect(self, watched: _WatchedReplica) -> tuple[int, int | None]:
         """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
-        replica, log = watched.replica, watched.replica.log
+        replica = watched.replica
+        log = watched.replica.log
         if watched.retry_free_bytes and self._context.disk.free_bytes >= watched.retry_free_bytes:
-            watched.failures, watched.retry_free_bytes = RewriteBackoffs(), None
+            watched.failures = RewriteBackoffs()
+            watched.retry_free_bytes = None
         # The writer thread may advance these during the inspection.
         offsets = log.start_offset, log.written_end_offset
         watched.settled_offset = watched.seen_offset
@@ -180,7 +186,8 @@ class SealingScheduler:
         )
         if (may_have_work or watched.failures) and self._could_be_more_urgent(watched):
             self._to_plan[log.key] = None
-        unsealed_bytes, appended_ms = 0, None
+        unsealed_bytes = 0
+        appended_ms = None
         if replica.settings.sealing:
             backlog = log.sealer.backlog()
             unsealed_bytes = backlog.rolled_bytes + backlog.active_bytes
@@ -202,7 +209,8 @@ class SealingScheduler:
     def _should_roll(self, watched: _WatchedReplica, backlog: Backlog) -> bool:
         """While rolled segments wait, the active one grows, so a backlog yields large files. But a
         roll also advances the recovery point, which may be all that they wait for."""
-        config, now_ms = self._context.config, self._context.clock.monotonic_ms()
+        config = self._context.config
+        now_ms = self._context.clock.monotonic_ms()
         log = watched.replica.log
         base_offset = log.segments.active.base_offset
         watched.tail.observe(base_offset, backlog.active_bytes, now_ms)
@@ -214,7 +222,8 @@ class SealingScheduler:
 
     def _policy(self, watched: _WatchedReplica) -> SealPolicy:
         """Leave out the rewrites that cannot run now, so that they do not hide the others."""
-        config, disk = self._context.config, self._context.disk
+        config = self._context.config
+        disk = self._context.disk
         now_ms = self._context.clock.monotonic_ms()
         spare_bytes = disk.free_bytes - free_bytes_min(RewriteKind.MERGE, disk.reserve_bytes)
         has_space = spare_bytes >= 2 * disk.reserve_bytes
@@ -238,7 +247,8 @@ class SealingScheduler:
             await self._found_work.wait()
             self._found_work.clear()
             while self._to_plan or self._to_roll or self._to_rewrite:
-                keys, self._to_plan = self._to_plan, {}
+                keys = self._to_plan
+                self._to_plan = {}
                 for key in keys:
                     await self._enqueue(key)
                 if self._to_roll:
@@ -253,7 +263,8 @@ class SealingScheduler:
         return watched if watched and self._is_current(watched) and watched.replica.online else None
 
     async def _enqueue(self, key: LogKey) -> None:
-        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+        watched = self._find(key)
+        if watched and (plan := await self._plan(watched)):
             # A log completes a large merge before it seals more, so such a merge is urgent too.
             has_backlog = watched.replica.log.sealer.backlog().rolled_bytes > 0
             self._to_rewrite.put(
@@ -262,7 +273,8 @@ class SealingScheduler:
 
     async def _plan(self, watched: _WatchedReplica) -> SealPlan | None:
         """Return the rewrite of a log that may run now."""
-        replica, clock = watched.replica, self._context.clock
+        replica = watched.replica
+        clock = self._context.clock
         now_ms = clock.monotonic_ms()
         watched.planned_start = replica.log.start_offset
         # Sealing applies markers, but a backup must not see those that follow its cut.
@@ -284,7 +296,8 @@ class SealingScheduler:
 
     async def _rewrite(self, key: LogKey) -> None:
         # The log may have changed while it waited, so it needs a new plan.
-        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+        watched = self._find(key)
+        if watched and (plan := await self._plan(watched)):
             if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
                 now_ms = self._context.clock.monotonic_ms()
                 self._lasting_backlog.note_unsealing(key, now_ms)
@@ -310,7 +323,8 @@ class SealingScheduler:
                 watched.replica.note_failure(error)
 
     def _note_failure(self, watched: _WatchedReplica, kind: RewriteKind, error: Exception) -> None:
-        context, state = self._context, watched.replica.state
+        context = self._context
+        state = watched.replica.state
         context.counters.seal_failures += 1
         cause = error.message if isinstance(error, ServiceError) else "see the broker's log"
         if isinstance(error, ServiceError | StorageError) and error.reason is Reason.DISK_FULL:

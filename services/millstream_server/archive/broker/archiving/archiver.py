@@ -46,7 +46,8 @@ class Archiver:
             raise
 
     async def _inspect_all(self) -> None:
-        context, statuses = self._context, {}
+        context = self._context
+        statuses = {}
         for count, replica in enumerate(tuple(context.replicas.by_key.values()), start=1):
             if partition := self._partition_of(replica):
                 statuses[replica.log.key] = partition.inspect()
@@ -66,7 +67,8 @@ class Archiver:
         context.suspects.keep_only(self._partitions.keys())
 
     def _partition_of(self, replica: Replica) -> PartitionArchiver | None:
-        image, key = self._context.broker.cluster.image, replica.log.key
+        image = self._context.broker.cluster.image
+        key = replica.log.key
         if not (replica.state.leading and key.topic_id in image.topics):
             return None
         if not (replica.settings.tiering or image.archive.pointer(*key)):
@@ -122,7 +124,8 @@ class Archiver:
         """Return the URLs of a led partition's lists of set-aside objects whose manifest was lost.
         An erasure can neither search nor rewrite those objects. Raises ServiceError."""
         context = self._context
-        if (partition := self._partition_of(context.replicas.find(*key))) is None:
+        partition = self._partition_of(context.replicas.find(*key))
+        if partition is None:
             return []
         folder = partition.manifest.folder.published_path
         try:

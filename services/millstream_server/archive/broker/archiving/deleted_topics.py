@@ -32,7 +32,8 @@ class DeletedTopicRemover:
         context = self._context
         while True:
             await asyncio.sleep(context.interval_ms / 1000)
-            topics, now_ms = self._own_tombstones(), context.clock.monotonic_ms()
+            topics = self._own_tombstones()
+            now_ms = context.clock.monotonic_ms()
             self._retries = {
                 key: self._retries.get(key) or Backoff(context.interval_ms) for key in topics
             }
@@ -77,7 +78,8 @@ class DeletedTopicRemover:
         return not was_pinned
 
     async def _remove(self, topic_id: bytes, topic: DeletedTopic) -> None:
-        context, root = self._context, root_of(self._cluster.image)
+        context = self._context
+        root = root_of(self._cluster.image)
         folders = [PartitionFolder(root, topic.name, topic_id, n) for n in range(len(topic.heads))]
         if topic_id in self._hidden and not await self._is_released(topic_id):
             self._grace.remove([topic_id])

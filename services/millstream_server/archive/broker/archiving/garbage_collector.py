@@ -54,8 +54,10 @@ class ArchiveGarbageCollector:
 
     async def run(self) -> None:
         """Delete the garbage that is due."""
-        manifest, now_ms = self._manifest, self._context.clock.monotonic_ms()
-        if (head := await manifest.head()) is None:
+        manifest = self._manifest
+        now_ms = self._context.clock.monotonic_ms()
+        head = await manifest.head()
+        if head is None:
             return
         abandoned = self._abandoned.due(now_ms)
         if abandoned or self._sweeps(now_ms):
@@ -81,7 +83,8 @@ class ArchiveGarbageCollector:
         return by_backup | await pinned_names(self._manifest, published)
 
     async def _sweep(self, head: Head) -> None:
-        context, manifest = self._context, self._manifest
+        context = self._context
+        manifest = self._manifest
         published = await manifest.check()
         if head.name not in published:
             await manifest.publish()
@@ -100,11 +103,13 @@ class ArchiveGarbageCollector:
             if is_abandoned(name, *evidence):
                 found.append(name)
         found = deletable(found, await self._pinned(found, published))
-        self._swept_ms, manifest.needs_sweep = context.clock.monotonic_ms(), False
+        self._swept_ms = context.clock.monotonic_ms()
+        manifest.needs_sweep = False
         self._abandoned.observe(sorted(found), self._swept_ms)
 
     async def _delete(self, garbage: Iterable[str], pinned: Set[str]) -> None:
-        folder, names = self._manifest.folder, deletable(garbage, pinned)
+        folder = self._manifest.folder
+        names = deletable(garbage, pinned)
         heads = [folder.published_key(name) for name in names if name.endswith(HEAD)]
         await self._context.delete([*heads, *map(folder.key, names)])
 
@@ -115,5 +120,6 @@ class ArchiveGarbageCollector:
             if error.cause not in LOST:
                 raise
             # Most likely, an earlier attempt has deleted the page and its segments.
-            segments, self._manifest.needs_sweep = (), True
+            segments = ()
+            self._manifest.needs_sweep = True
         return [name for segment in segments for name in segment.names]

@@ -37,10 +37,12 @@ class HistoryUploader(SegmentTransfers):
 
     async def run(self) -> None:
         """Copy and commit the next segments."""
-        manifest, log = self._manifest, self._log
+        manifest = self._manifest
+        log = self._log
         access = remote_reads(self._context.replicas).access
         head = await manifest.head()
-        start_offset, offset = log.start_offset, manifest.next_offset
+        start_offset = log.start_offset
+        offset = manifest.next_offset
         copied: list[ArchivedSegment] = []
         while (
             log.start_offset <= offset < log.local_start_offset
@@ -64,7 +66,8 @@ class HistoryUploader(SegmentTransfers):
         sources = remote_reads(self._context.replicas).access.sources
         listing = await sources.listing(self._log.key, wanted.start)
         wanted = range(wanted.start, min(wanted.stop, listing.offsets.stop))
-        entry, stem = await listing.entry_at(wanted.start), self._manifest.new_stem(head)
+        entry = await listing.entry_at(wanted.start)
+        stem = self._manifest.new_stem(head)
         async with self._context.scratch:
             if (
                 isinstance(entry, ArchivedSegment)
@@ -104,14 +107,20 @@ class HistoryUploader(SegmentTransfers):
         self, listing: Listing, first: Entry, wanted: range, stem: Stem
     ) -> ArchivedSegment:
         """Seal the batches of an entry, and of the chunks and gaps that follow it."""
-        end_offset, size_bytes = first.end_offset, first.record_bytes
+        end_offset = first.end_offset
+        size_bytes = first.record_bytes
         async for entry in listing.entries(end_offset, wanted.stop):
             if isinstance(entry, ArchivedSegment) or size_bytes >= _SEALED_BYTES:
                 break
-            end_offset, size_bytes = entry.end_offset, size_bytes + entry.record_bytes
-        context, log, config = self._context, self._log, self._log.config
-        remote, offsets = remote_reads(context.replicas), wanted[: end_offset - wanted.start]
-        aborted, position = (*await remote.aborted(log.key, offsets), *listing.interrupted), 0
+            end_offset = entry.end_offset
+            size_bytes = size_bytes + entry.record_bytes
+        context = self._context
+        log = self._log
+        config = self._log.config
+        remote = remote_reads(context.replicas)
+        offsets = wanted[: end_offset - wanted.start]
+        aborted = (*await remote.aborted(log.key, offsets), *listing.interrupted)
+        position = 0
         async with self._temporary(0) as plain, self._temporary(2 * size_bytes) as target:
             async for frames in remote.batches(log.key, offsets, config.log_append_time):
                 write = partial(self._write, plain.outline, position, memoryview(frames))
@@ -121,6 +130,7 @@ class HistoryUploader(SegmentTransfers):
             job = RewriteJob(
                 (source,), target, config.log_append_time, config.producer_expiry_ms, aborted
             )
-            if isinstance(result := await context.broker.sealing.rewrites.run(job), Failed):
+            result = await context.broker.sealing.rewrites.run(job)
+            if isinstance(result, Failed):
                 raise StorageError(f"{result.path}: {result.message}")
             return await self._send(SegmentUpload(stem, offsets, listing.epochs, aborted), target)

@@ -96,8 +96,11 @@ class PartitionArchiver:
 
     def inspect(self) -> ArchiveStatus:
         """Return the partition's status. This needs no I/O, so it also works while a step hangs."""
-        context, manifest, log = self._context, self.manifest, self._replica.log
-        pointer, now_ms = manifest.pointer, context.clock.monotonic_ms()
+        context = self._context
+        manifest = self.manifest
+        log = self._replica.log
+        pointer = manifest.pointer
+        now_ms = context.clock.monotonic_ms()
         is_tiered = self._replica.settings.tiering
         if reason := manifest.contradiction():
             self._stop(reason)

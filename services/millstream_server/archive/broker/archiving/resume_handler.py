@@ -36,7 +36,8 @@ class ResumeHandler:
         self, request: pb.ResumeArchivingRequest, caller: Caller
     ) -> pb.ResumeArchivingResponse:
         """Resume the uploads if they have stopped. Raises ServiceError."""
-        context, routing = self._replicas.context, self._routing
+        context = self._replicas.context
+        routing = self._routing
         await routing.catch_up([(request.topic, [request.partition])])
         topic = routing.topic(request.topic)
         leader_id = routing.remote_leader(topic, request.partition, request.forwarded)

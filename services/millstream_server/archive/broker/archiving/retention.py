@@ -22,7 +22,8 @@ class ArchiveRetention:
 
     def is_due(self, now_ms: int) -> bool:
         """Return True at each retention interval, and after a change of the settings."""
-        broker, pointer = self._context.broker, self._manifest.pointer
+        broker = self._context.broker
+        pointer = self._manifest.pointer
         defaults = broker.cluster.retention
         if pointer is None or not pointer.segment_count:
             return False
@@ -33,17 +34,21 @@ class ArchiveRetention:
 
     async def run(self) -> None:
         """Delete the expired records from the log."""
-        log, config = self._replica.log, self._replica.log.config
+        log = self._replica.log
+        config = self._replica.log.config
         start_offset = await self._due_start(config)
         if start_offset > log.start_offset:
             await self._manifest.check()
             if log.config != config:
                 return
             await self._context.offsets.delete_in_isr(self._replica, start_offset)
-        self._applied, self._applied_ms = config, self._context.clock.monotonic_ms()
+        self._applied = config
+        self._applied_ms = self._context.clock.monotonic_ms()
 
     async def _due_start(self, config: LogConfig) -> int:
-        context, manifest, pointer = self._context, self._manifest, self._manifest.pointer
+        context = self._context
+        manifest = self._manifest
+        pointer = self._manifest.pointer
         if pointer is None or (config.retention_ms is None and config.retention_bytes is None):
             return 0
         local_bytes = self._replica.log.retention.bytes_from(
@@ -57,7 +62,8 @@ class ArchiveRetention:
             and not SegmentExpiry(*limits).add(oldest)
         ):
             return 0
-        manifests, folder = context.archive.manifests, manifest.folder
+        manifests = context.archive.manifests
+        folder = manifest.folder
         head = await manifests.head(folder, pointer)
         self._oldest = await manifests.segment_at(folder, head, head.start_offset)
         expiry = SegmentExpiry(*limits)

@@ -50,7 +50,9 @@ class SegmentEraser:
         return is_found
 
     async def _rewrite_listed(self) -> bool:
-        manifest, runs, is_found = self._manifest, self._erased.runs, False
+        manifest = self._manifest
+        runs = self._erased.runs
+        is_found = False
         offsets = runs[0].start, max(run.end for run in runs)
         async for segment in manifest.segments(await manifest.head(), *offsets):
             head = await manifest.head()
@@ -61,7 +63,8 @@ class SegmentEraser:
         return is_found
 
     async def _rewrite_set_aside(self) -> bool:
-        manifest, is_found = self._manifest, False
+        manifest = self._manifest
+        is_found = False
         head = await manifest.head()
         rewritten = partial(
             self._rewritten, head, erased=self._set_aside, clean=self._clean_set_aside
@@ -88,7 +91,9 @@ class SegmentEraser:
 
     async def _delete_unused(self) -> None:
         """A merged, trimmed or uncommitted segment may have the records too."""
-        context, manifest, folder = self._context, self._manifest, self._manifest.folder
+        context = self._context
+        manifest = self._manifest
+        folder = self._manifest.folder
         names = await context.names_in(folder.path)
         await self._confirm_leadership()  # So no successor has uploaded any of these objects.
         used = await pinned_names(manifest, await manifest.check())
@@ -110,7 +115,8 @@ class SegmentEraser:
 async def abandoned_segments(manifest: LedManifest) -> list[str]:
     """Return the keys of the Parquet files that await a sweep, such as those of a deleted set-aside
     list. Raises ServiceError, StoreError and CorruptManifestError."""
-    context, folder = manifest.context, manifest.folder
+    context = manifest.context
+    folder = manifest.folder
     head = await manifest.head()
     if head is None:
         return []

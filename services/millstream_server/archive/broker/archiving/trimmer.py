@@ -20,7 +20,8 @@ class ManifestTrimmer:
 
     def is_due(self, now_ms: int) -> bool:
         """Return True if the manifest lists deleted records."""
-        pointer, log = self._manifest.pointer, self._replica.log
+        pointer = self._manifest.pointer
+        log = self._replica.log
         if pointer is None:
             return False
         if not self._manifest.is_tiered:
@@ -30,8 +31,10 @@ class ManifestTrimmer:
 
     async def run(self) -> None:
         """Commit a manifest that begins at the log start offset."""
-        context, manifest = self._context, self._manifest
-        if (head := await manifest.head()) is None:
+        context = self._context
+        manifest = self._manifest
+        head = await manifest.head()
+        if head is None:
             return
         if not manifest.is_tiered:
             await self._drop_all(head)
@@ -53,7 +56,8 @@ class ManifestTrimmer:
     async def _drop_all(self, head: Head) -> None:
         """Keep only the local records, as remote.log.delete.on.disable demands. The manifest's end
         goes back, because the log start offset would follow an empty manifest's."""
-        manifest, replica = self._manifest, self._replica
+        manifest = self._manifest
+        replica = self._replica
         await manifest.check()
         offset = await self._context.offsets.delete_in_isr(replica, replica.log.local_start_offset)
         change = Change(start_offset=offset, end_offset=offset)

@@ -36,7 +36,9 @@ class SegmentUploader:
         # The segments that end at or below this offset are due.
         self._due_offset = 0
         # When the waiting records were appended, were sealed, and became due.
-        self.appended, self._sealed, self.overdue = ArrivalTimes(), ArrivalTimes(), ArrivalTimes()
+        self.appended = ArrivalTimes()
+        self._sealed = ArrivalTimes()
+        self.overdue = ArrivalTimes()
         # When there was last nothing to upload, or everything became due.
         self._flushed_ms = self._context.clock.monotonic_ms()
         # The uploads for the successor of a head, which the retry of a failed commit reuses.
@@ -46,7 +48,9 @@ class SegmentUploader:
 
     def _inherit_backlog(self) -> None:
         """Date the waiting records by the log, so that restarts cannot postpone their upload."""
-        log, pointer, clock = self._replica.log, self._manifest.pointer, self._context.clock
+        log = self._replica.log
+        pointer = self._manifest.pointer
+        clock = self._context.clock
         offset = self._manifest.next_offset
         oldest = log.segments.holding(offset)
         since_ms = max(oldest.first_append_ms or 0, pointer.append_timestamp_ms if pointer else 0)
@@ -58,14 +62,16 @@ class SegmentUploader:
 
     def observe(self, now_ms: int) -> None:
         """Inspect the log, without I/O."""
-        log, settings = self._replica.log, self._replica.settings
+        log = self._replica.log
+        settings = self._replica.settings
         offset = self._manifest.next_offset
         self._find_pending()
         sealed_end = self._pending[-1].tail.next_offset if self._pending else 0
         self.appended.observe(offset, log.written_end_offset, now_ms)
         self._sealed.observe(offset, sealed_end, now_ms)
         if settings.uploads_paused or not settings.tiering:
-            self._due_offset, self.overdue = 0, ArrivalTimes()
+            self._due_offset = 0
+            self.overdue = ArrivalTimes()
             return
         # A merged segment without new records waits as long as new records would.
         waited_ms = (
@@ -73,14 +79,17 @@ class SegmentUploader:
         )
         is_urgent = sealed_end > offset and self._context.broker.disk.is_tight
         if not self._pending or is_urgent or waited_ms >= self._context.config.upload_ms:
-            self._due_offset, self._flushed_ms = sealed_end, now_ms
+            self._due_offset = sealed_end
+            self._flushed_ms = now_ms
         self._due_offset = max(self._due_offset, log.sealer.final_offset)
         self.overdue.observe(offset, self._due_offset, now_ms)
 
     def _find_pending(self) -> None:
-        segments, pointer = self._replica.log.segments.all, self._manifest.pointer
+        segments = self._replica.log.segments.all
+        pointer = self._manifest.pointer
         if pointer and not pointer.segment_count and pointer.head != self._emptied_by:
-            self._seen, self._emptied_by = (), pointer.head
+            self._seen = ()
+            self._emptied_by = pointer.head
         if segments is not self._seen:
             done = set(self._seen).difference(self._pending)
             self._seen = segments
@@ -105,10 +114,12 @@ class SegmentUploader:
 
     async def run(self) -> None:
         """Upload and commit some of the segments that are due."""
-        manifest, log = self._manifest, self._replica.log
+        manifest = self._manifest
+        log = self._replica.log
         head = await manifest.head()
         if self._uploaded_after != manifest.head_name:
-            self._uploaded, self._uploaded_after = {}, manifest.head_name
+            self._uploaded = {}
+            self._uploaded_after = manifest.head_name
         self._find_pending()
         start_offset = max(log.start_offset, head.start_offset if head and head.segments else 0)
         next_offset = max(start_offset, head.end_offset if head and head.segments else 0)
@@ -121,7 +132,8 @@ class SegmentUploader:
                 break
             local = range(max(start_offset, segment.base_offset), segment.tail.next_offset)
             if offsets := await self._offsets_to_upload(head, local, next_offset):
-                if (entry := await self._upload(head, segment, offsets)) is None:
+                entry = await self._upload(head, segment, offsets)
+                if entry is None:
                     break
                 entries.append(entry)
                 next_offset = max(next_offset, entry.end_offset)

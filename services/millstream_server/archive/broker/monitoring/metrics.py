@@ -90,7 +90,8 @@ class ArchiveMetrics(Collector):
         labels = () if context.config.metrics_level == "cluster" else ("topic",)
         groups: dict[tuple[str, ...], list[ArchiveStatus]] = {}
         for key, status in self._progress.partitions.items():
-            if (replica := self._replicas.by_key.get(key)) is not None:
+            replica = self._replicas.by_key.get(key)
+            if replica is not None:
                 groups.setdefault((replica.state.topic,) if labels else (), []).append(status)
         for name, text, combine in _TOPIC_GAUGES:
             gauge = GaugeMetricFamily(f"millstream_archive_{name}", text, labels=labels)

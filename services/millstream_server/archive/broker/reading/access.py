@@ -70,7 +70,8 @@ class ArchiveAccess:
 
     def forget_deleted(self) -> None:
         """Remove the objects that have deleted records from the cache."""
-        origins, self._origins = self._origins, {}
+        origins = self._origins
+        self._origins = {}
         for key in self.cache.object_keys():
             if key in origins and not self.is_deleted(*origins[key]):
                 self._origins[key] = origins[key]
@@ -86,7 +87,8 @@ class ArchiveAccess:
     def is_restoring(self, key: LogKey, offset: int) -> bool:
         """Return True if an offset must be read from a restore source."""
         image = self._context.cluster.image
-        source, pointer = image.backups.source(*key), image.archive.pointer(*key)
+        source = image.backups.source(*key)
+        pointer = image.archive.pointer(*key)
         is_archived = pointer is not None and pointer.start_offset <= offset < pointer.end_offset
         return source is not None and offset < source.end_offset and not is_archived
 
@@ -95,7 +97,8 @@ class ArchiveAccess:
         there is none, as happens while this broker's image is behind."""
         if self.is_restoring(key, offset):
             return await self.sources.listing(key, offset)
-        image, own = self._context.cluster.image, self._own
+        image = self._context.cluster.image
+        own = self._own
         pointer = image.archive.pointer(*key)
         if own is None or not (pointer and pointer.start_offset <= offset < pointer.end_offset):
             raise not_archived(offset)
@@ -115,7 +118,8 @@ class ArchiveAccess:
         A missing object may have been replaced, and a corrupt one may have been a bad download. So
         an object counts as lost only if a second attempt fails under an unchanged manifest.
         """
-        archive, own = self._archive, self._own
+        archive = self._archive
+        own = self._own
         if archive is None or own is None or self.is_restoring(key, offset):
             return await self.retrying_source(key, offset, attempt)
         failure = f"offset {offset} cannot be read from the archive"

@@ -58,7 +58,8 @@ class PieceDownloader:
         """Return True if the piece at an offset is ready. Otherwise download it, and then notify
         the replica's readers. Raises ServiceError if that has just failed."""
         key = replica.log.key
-        if (failure := self._failures.get((key, offset))) is not None:
+        failure = self._failures.get((key, offset))
+        if failure is not None:
             raise replica.read_error(failure)
         if self.ready_segment(key, offset) is not None:
             return True
@@ -143,7 +144,8 @@ class PieceDownloader:
             await self._access.retrying(log.key, offset, partial(self._attempt, log, offset))
         except Exception as error:  # noqa: BLE001 - after a bug, a reader must not wait forever
             self.note_failure(log.key, offset, error)
-        if (replica := self._pending.pop((log.key, offset))) is not None:
+        replica = self._pending.pop((log.key, offset))
+        if replica is not None:
             for reader in tuple(replica.readers):
                 reader.moved()
 

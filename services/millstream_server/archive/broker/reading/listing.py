@@ -64,13 +64,15 @@ class Listing(Struct, frozen=True):
 
     async def entry_at(self, offset: int) -> Entry:
         """Return the entry that serves an offset. Raises StorageError without one."""
-        if not (found := [entry async for entry in self.entries(offset, offset + 1)]):
+        found = [entry async for entry in self.entries(offset, offset + 1)]
+        if not found:
             raise not_archived(offset)
         return found[0]
 
     async def aborted(self, entry: Entry) -> AbortedIndex:
         """Return the aborted transactions that overlap an entry."""
-        found, store = [*self.interrupted], self.store
+        found = [*self.interrupted]
+        store = self.store
         if not isinstance(entry, Gap) and (ref := entry.aborted):
             found += await store.wait(store.manifests.load(self.folder, ref, decode_aborted))
         return AbortedIndex(sorted(found, key=attrgetter("marker_offset")))

@@ -32,11 +32,13 @@ class ArchivedLookups:
         """Return the first record below ``end_offset`` with this timestamp or a later one."""
         if self._bound_ms(log, end_offset) < timestamp_ms:
             return None
-        offset, retrying = 0, self._access.retrying
+        offset = 0
+        retrying = self._access.retrying
         while (offset := max(offset, log.start_offset)) < end_offset:
             try:
                 skip = partial(self._skip_older, log, timestamp_ms, offset, end_offset)
-                if (offset := await retrying(log.key, offset, skip)) >= end_offset:
+                offset = await retrying(log.key, offset, skip)
+                if offset >= end_offset:
                     break
                 search = partial(self._search_piece, log, timestamp_ms, offset, end_offset)
                 found, offset = await retrying(log.key, offset, search)

@@ -68,13 +68,16 @@ class LostObjectTracker:
                     self.found = tuple(lost for lost in self.found if lost is not watched.lost)
 
     async def _is_resolved(self, archive: ArchiveBinding, watched: _WatchedLoss) -> bool:
-        image, lost, manifests = self._context.cluster.image, watched.lost, archive.manifests
+        image = self._context.cluster.image
+        lost = watched.lost
+        manifests = archive.manifests
         pointer = image.archive.pointer(*lost.key)
         if pointer is None or lost.offset < pointer.start_offset:
             return True
         folder = PartitionFolder.of(image, *lost.key)
         head = await manifests.head(folder, pointer)
-        if (segment := await manifests.segment_at(folder, head, lost.offset)) is None:
+        segment = await manifests.segment_at(folder, head, lost.offset)
+        if segment is None:
             return True
         for ref in segment.objects:
             if await archive.store.size(folder.key(ref.name)) != ref.size_bytes:

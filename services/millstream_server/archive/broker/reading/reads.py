@@ -123,12 +123,15 @@ class ArchivedReads:
         segment. Raises UnloadedError. Any thread."""
         if offset >= end_offset:
             return measure(b"", offset), AbortedIndex()
-        spans, name = self._spans, _span_name(log)
-        if (span := spans.find(name, offset)) is None:
+        spans = self._spans
+        name = _span_name(log)
+        span = spans.find(name, offset)
+        if span is None:
             raise self._unloaded(log, name, offset, bytes_max, is_ahead=False)
         assert isinstance(span, _ArchivedSpan)
         frames, next_offset = span.read(offset, bytes_max, end_offset)
-        ahead, is_read = span.next_offset, next_offset == span.next_offset
+        ahead = span.next_offset
+        is_read = next_offset == span.next_offset
         if ahead < min(end_offset, log.local_start_offset) and spans.claim_read_ahead(
             span, is_read=is_read
         ):
@@ -158,7 +161,8 @@ class ArchivedReads:
         segment = downloads.ready_segment(log.key, offset) or await self.segments.open(log, offset)
         if sequential_bytes := self._spans.fill_bytes(log.key, offset):
             downloads.read_ahead(log, segment, offset)
-        seam, bytes_min = max(log.local_start_offset, offset + 1), max(bytes_max, sequential_bytes)
+        seam = max(log.local_start_offset, offset + 1)
+        bytes_min = max(bytes_max, sequential_bytes)
         try:
             frames = await self.segments.fill(segment, offset, seam, bytes_min)
         except Exception:

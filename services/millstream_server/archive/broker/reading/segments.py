@@ -103,7 +103,9 @@ class ArchivedSegments:
 
     async def download(self, segment: OpenSegment, piece: Piece) -> None:
         """Bring a piece into the block cache."""
-        listing, entry, needed = segment.listing, segment.entry, list[Missing]()
+        listing = segment.listing
+        entry = segment.entry
+        needed = list[Missing]()
         if isinstance(entry, ArchivedSegment):
             needed += self._needed(listing, entry, piece.outline, piece.rows)
         elif isinstance(entry, Chunk):
@@ -115,7 +117,9 @@ class ArchivedSegments:
         self, segment: OpenSegment, offset: int, end_offset: int, bytes_min: int = sys.maxsize
     ) -> bytes:
         """Return framed batches from an offset, up to ``end_offset`` or the end of its piece."""
-        listing, entry, piece = segment.listing, segment.entry, segment.pieces_from(offset)[0]
+        listing = segment.listing
+        entry = segment.entry
+        piece = segment.pieces_from(offset)[0]
         offsets = range(offset, min(end_offset, piece.end_offset))
         if isinstance(entry, Gap):
             return empty_batches(offsets, EpochHistory(listing.epochs))
@@ -194,7 +198,8 @@ class ArchivedSegments:
         job_for: Callable[[CachedRanges, CachedRanges], Job],
         needed: tuple[Missing, Missing],
     ) -> Result:
-        (outline, parquet), missing = needed, [*needed]
+        outline, parquet = needed
+        missing = [*needed]
         with self._access.lease(listing) as lease:
             while True:
                 await listing.store.wait(lease.load(missing))

@@ -42,7 +42,8 @@ class OpenSource:
 
     def listing_at(self, offset: int) -> Listing:
         """Return the listing that serves an offset."""
-        start, end = self.listing.offsets.start, self.listing.offsets.stop
+        start = self.listing.offsets.start
+        end = self.listing.offsets.stop
         for other in self._replacements:
             if offset in other.offsets:
                 return other
@@ -59,13 +60,15 @@ class OpenSource:
         offsets = listing.offsets
         if listing.spans and not any(listing is other for other in self._replacements):
             offsets = listing.offsets_of(next(between(listing.spans, offset, offset + 1)))
-        if (newest := await self._newest_manifest()) is None:
+        newest = await self._newest_manifest()
+        if newest is None:
             return False
         same = _same_offsets(listing, offsets, newest)
         other = replace(listing, spans=newest.spans)
         async for entry in other.entries(same.start, same.stop):
             if isinstance(entry, Gap):  # The restored point may have had records there.
-                start, end = same.start, min(same.stop, entry.base_offset)
+                start = same.start
+                end = min(same.stop, entry.base_offset)
                 same = (
                     range(start, end)
                     if offset < entry.end_offset
@@ -81,7 +84,9 @@ class OpenSource:
         return True
 
     async def _newest_manifest(self) -> Manifest | None:
-        listing, store, root = self.listing, self.listing.store, self.listing.folder.root
+        listing = self.listing
+        store = self.listing.store
+        root = self.listing.folder.root
         point = await store.wait(newest_point(store.objects, root))
         for folder, backup in point.partitions(root) if point else ():
             # A later compaction removes values whose successors the restored log does not have.
@@ -125,7 +130,8 @@ class RestoreSources:
 
     async def open(self, key: LogKey) -> OpenSource:
         """Return the source of a partition. Raises StoreError and StorageError."""
-        if (source := self._context.cluster.image.backups.source(*key)) is None:
+        source = self._context.cluster.image.backups.source(*key)
+        if source is None:
             raise StorageError("the partition is no longer being restored")
         return self._sources.get(key) or self._sources.setdefault(
             key, await self._open(key, source)
@@ -155,7 +161,9 @@ class RestoreSources:
             await store.close()
 
     async def _open(self, key: LogKey, source: RestoreSource) -> OpenSource:
-        store, ref, end = self.store(source.url), ref_of(source.manifest), source.end_offset
+        store = self.store(source.url)
+        ref = ref_of(source.manifest)
+        end = source.end_offset
         folder = PartitionFolder(source.root, "", source.source_topic_id, source.partition)
         interrupted: Sequence[AbortedTransaction]
         try:
@@ -208,7 +216,8 @@ def _same_offsets(listing: Listing, offsets: range, newest: Manifest) -> range:
     common = range(
         max(offsets.start, newest.start_offset), min(offsets.stop, newest.end_offset, *firsts)
     )
-    ours, theirs = EpochHistory(listing.epochs), EpochHistory(newest.epochs)
+    ours = EpochHistory(listing.epochs)
+    theirs = EpochHistory(newest.epochs)
     changes = common.start, *(entry.start_offset for entry in (*listing.epochs, *newest.epochs))
     different = (
         at

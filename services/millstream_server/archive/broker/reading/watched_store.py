@@ -33,12 +33,14 @@ class WatchedStore:
         self.url = objects.url
         self.manifests = manifests
         # When a reader last waited in vain, and the bytes that had been downloaded until then.
-        self._stalled_s, self._stalled_at_bytes = -inf, 0
+        self._stalled_s = -inf
+        self._stalled_at_bytes = 0
 
     async def wait(self, download: Awaitable[T]) -> T:
         """Await the cache or the manifests for as long as any download completes from time to time.
         Otherwise raise StoreError."""
-        context, counters = self._context, self.objects.counters
+        context = self._context
+        counters = self.objects.counters
         patience_s = context.config.archive.read_stall_ms / 1000
         known = self._problem()
         is_stalled = (known is not None and known.cause in _DOWN) or (

@@ -139,7 +139,8 @@ class EvictionChecks:
             progress.is_queued = False
 
     async def _check(self, progress: _CheckProgress) -> None:
-        clock, log = self._context.clock, progress.replica.log
+        clock = self._context.clock
+        log = progress.replica.log
         await self._archive.confirm()
         image = self._cluster.image
         pointer = image.archive.pointer(*log.key)
@@ -206,7 +207,8 @@ class EvictionChecks:
         defect: StoreError,
     ) -> StoreError:
         """Have a lost segment replaced, and return the error that describes the next step."""
-        replica, manifests = progress.replica, self._archive.manifests
+        replica = progress.replica
+        manifests = self._archive.manifests
         pointer = await self._current_pointer(folder)
         if pointer is None:
             raise _ManifestChangedError
@@ -240,7 +242,9 @@ class EvictionChecks:
         offsets: range,
     ) -> None:
         """Upload a follower's records, unless the upload of an earlier attempt still exists."""
-        context, replica, offer = self._context, progress.replica, progress.offer
+        context = self._context
+        replica = progress.replica
+        offer = progress.offer
         if (
             offer is None
             or offer.replaces != lost.parquet.name

@@ -71,7 +71,8 @@ class ObjectWatcher:
         await self._archive.store.get_range(key, 0, 1)
 
     async def _sample_archive(self, number: int) -> None:
-        image, keys = self._cluster.image, self._led_keys()
+        image = self._cluster.image
+        keys = self._led_keys()
         if not keys:
             return
         key = keys[number % len(keys)]
@@ -94,7 +95,8 @@ class ObjectWatcher:
 
     async def _sample_backup(self, number: int) -> None:
         """The topics that are not tiered have old objects only in the continuous backup."""
-        context, image = self._context, self._cluster.image
+        context = self._context
+        image = self._cluster.image
         if context.maintainer_id != context.broker.node_id:
             return
         point = await context.pins.point(image.backups.commit)

@@ -29,7 +29,8 @@ class SegmentRebuilder(ArchivedSegmentRewriter):
 
     async def rebuild(self, offsets: range, stem: Stem) -> ArchivedSegment:
         """Upload some local offsets as one segment, without the records of any erasure."""
-        context, log = self._context, self._log
+        context = self._context
+        log = self._log
         generation = log.generation
         erasures = await context.broker.erasures.read() if self._erasure_count else []
         segments = self._sealed_segments(offsets)

@@ -30,7 +30,8 @@ class SegmentRepairer:
     async def run(self) -> None:
         """Check the suspected entries, and replace those that some replica still has. Report the
         others as lost."""
-        suspects, key = self._context.suspects, self._log.key
+        suspects = self._context.suspects
+        key = self._log.key
         suspicion = suspects.take(key)
         try:
             for segment in await self._suspected_entries(suspicion):
@@ -44,7 +45,9 @@ class SegmentRepairer:
         return [each async for each in segments if suspicion.names.intersection(each.names)]
 
     async def _repair(self, segment: ArchivedSegment, offer: RepairOffer | None) -> None:
-        context, manifest, log = self._context, self._manifest, self._log
+        context = self._context
+        manifest = self._manifest
+        log = self._log
         start_offset = log.start_offset
         offsets = range(max(start_offset, segment.base_offset), segment.end_offset)
         is_local = offsets.start >= log.local_start_offset

@@ -96,12 +96,15 @@ class Resolution(NamedTuple):
 def resolve(log: LogHistory, segments: Sequence[ArchivedSegment]) -> Resolution:
     """Keep the segments that agree with the log, if they reach the leader's disk without a gap."""
     start_offset = max(log.start_offset, segments[0].base_offset if segments else 0)
-    count, kept_end, agreed = 0, start_offset, start_offset
+    count = 0
+    kept_end = start_offset
+    agreed = start_offset
     for segment in segments:
         agreed = _agreed_end(log, range(segment.base_offset, segment.end_offset), segment.epochs)
         if agreed < segment.end_offset:
             break
-        count, kept_end = count + 1, agreed
+        count = count + 1
+        kept_end = agreed
     if not start_offset <= log.local_start_offset <= agreed:
         return Resolution(log.local_start_offset, 0)
     return Resolution(start_offset, count, range(kept_end, log.local_start_offset))
@@ -114,13 +117,16 @@ def longest_run(log: LogHistory, found: Iterable[ArchivedSegment]) -> list[Archi
     starts: dict[int, int] = {}
     lasts: dict[int, ArchivedSegment] = {}
     for segment in sorted(found, key=lambda segment: segment.base_offset):
-        base, end = segment.base_offset, segment.end_offset
+        base = segment.base_offset
+        end = segment.end_offset
         start = starts.get(base, max(base, log.start_offset))
         agrees = _agreed_end(log, range(base, end), segment.epochs) == end
         if agrees and base < end and start < starts.get(end, end):
-            starts[end], lasts[end] = start, segment
+            starts[end] = start
+            lasts[end] = segment
     ends = (end for end, start in starts.items() if start <= log.local_start_offset <= end)
-    offset, run = min(ends, key=lambda end: (starts[end], -end), default=-1), []
+    offset = min(ends, key=lambda end: (starts[end], -end), default=-1)
+    run = []
     while offset in lasts:
         run.append(lasts[offset])
         offset = run[-1].base_offset

@@ -49,7 +49,8 @@ class ClusterCopyDetector:
         """Record the presences by name. A ``registered`` one may be that of a fenced broker of
         this cluster, so its changes suspend deletions but prove no copy."""
         self._now_ms += elapsed_ms
-        before, self._watched = self._watched, {}
+        before = self._watched
+        self._watched = {}
         self.sightings += any(before[name].is_suspect for name in before.keys() - found.keys())
         for name, presence in found.items():
             old = before.get(name)

@@ -21,7 +21,8 @@ class SegmentExpiry:
 
     def add(self, span: Span) -> bool:
         """Return False if this segment is retained, and therefore all later ones too."""
-        config, now_ms = self._config, self._now_ms
+        config = self._config
+        now_ms = self._now_ms
         self._seen_bytes += span.size_bytes
         newest_ms = last_append_ms(span.append_timestamp_ms, span.max_timestamp_ms, config, now_ms)
         # A segment from a leader whose clock was ahead expires with a later one (invariant 36,
@@ -29,6 +30,7 @@ class SegmentExpiry:
         is_dated = span.append_timestamp_ms <= now_ms
         is_old = config.retention_ms is not None and newest_ms < now_ms - config.retention_ms
         if (is_dated and is_old) or self._seen_bytes <= self._excess_bytes:
-            self.start_offset, self.size_bytes = span.end_offset, self._seen_bytes
+            self.start_offset = span.end_offset
+            self.size_bytes = self._seen_bytes
             return True
         return not is_dated

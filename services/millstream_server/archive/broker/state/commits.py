@@ -42,7 +42,8 @@ class PointerCommitter:
         while True:
             await self._has_waiting.wait()
             self._has_waiting.clear()
-            batch, self._waiting = list(self._waiting.values()), {}
+            batch = list(self._waiting.values())
+            self._waiting = {}
             errors = await self._send([pending.commit for pending in batch])
             for pending, error in zip(batch, errors, strict=True):
                 if not pending.result.done():

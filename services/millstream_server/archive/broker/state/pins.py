@@ -65,14 +65,16 @@ class BackupPins:
         self._drafts = {key: refs for key, refs in self._drafts.items() if self._is_draft(refs[-1])}
 
     def _is_draft(self, manifest: ObjectRef) -> bool:
-        commit, stem = self._cluster.image.backups.commit, Stem.parse(manifest.name)
+        commit = self._cluster.image.backups.commit
+        stem = Stem.parse(manifest.name)
         return commit is None or stem is None or stem.sequence > commit.sequence
 
     async def among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
         """Return the pinned ones of some names in a partition's folder. A set of all pinned names
         would block the event loop for a long history."""
         pinned: set[str] = set()
-        if not (candidates := set(names)):
+        candidates = set(names)
+        if not candidates:
             return pinned
         # A copy becomes a draft and then part of a point, so they are inspected in this order.
         pointers = [pointer for copied, pointer in self._copying if pointer and copied == folder]
@@ -122,7 +124,9 @@ class BackupPins:
         """Return a committed point. Return None without a commit, or if both copies are lost."""
         if commit is None:
             return None
-        store, root, ref = self._archive.store, root_of(self._cluster.image), ref_of(commit.point)
+        store = self._archive.store
+        root = root_of(self._cluster.image)
+        ref = ref_of(commit.point)
         point = None if reloads else self._loaded.get(ref.name)
         if point is None:
             with _unless_lost():
@@ -136,8 +140,10 @@ class BackupPins:
 
     async def _points(self) -> list[Point] | None:
         """Return the points that pin objects, or None if the committed point is lost."""
-        store, image = self._archive.store, self._cluster.image
-        if (commit := image.backups.commit) is None:
+        store = self._archive.store
+        image = self._cluster.image
+        commit = image.backups.commit
+        if commit is None:
             return []
         committed = await self.point(commit)
         if committed is None:

@@ -66,7 +66,8 @@ class PresenceMonitor:
             unsubscribe()
 
     async def _repeat(self, node: NodeState) -> None:
-        store, is_failing = self._archive.store, False
+        store = self._archive.store
+        is_failing = False
         for sequence in count():
             if not self._archive.usable:
                 await asyncio.sleep(self._interval_ms / 1000)
@@ -117,7 +118,9 @@ class PresenceMonitor:
             self._report(self.copies.running)
 
     async def _read_others(self) -> dict[str, Presence]:
-        store, folder, found = self._archive.store, self._folder, {}
+        store = self._archive.store
+        folder = self._folder
+        found = {}
         names = {listed.key.removeprefix(f"{folder}/") async for listed in store.objects(folder)}
         if names - _live_names(self._cluster.image):
             await self._cluster.read_barrier()  # A broker may just have registered.

@@ -26,7 +26,8 @@ from millstream_server.archive.manifests.format import ArchivedSegment, Head, de
 async def resume(manifest: LedManifest) -> str:
     """Commit a manifest that the log continues, and set the other segments aside. Return a sentence
     for the operator. Raises the errors of ``SegmentTransfers`` and CorruptManifestError."""
-    context, pointer = manifest.context, manifest.pointer
+    context = manifest.context
+    pointer = manifest.pointer
     own_sequence, own_end = (pointer.sequence, pointer.end_offset) if pointer else (0, 0)
     head = newest = await _foreign_head(manifest)
     count = 0
@@ -88,7 +89,8 @@ async def _intact_head(manifest: LedManifest) -> Head | None:
 
 
 async def _foreign_head(manifest: LedManifest) -> Head | None:
-    if not (names := foreign_heads(await manifest.list_published(), manifest.head_name)):
+    names = foreign_heads(await manifest.list_published(), manifest.head_name)
+    if not names:
         return None
     store = manifest.context.archive.store
     return decode_head(await store.get(manifest.folder.published_key(names[-1])))
@@ -96,7 +98,8 @@ async def _foreign_head(manifest: LedManifest) -> Head | None:
 
 def _describe(manifest: LedManifest, count: int, former_start_offset: int) -> str:
     text = f"Archiving continues at offset {manifest.next_offset}."
-    if (start_offset := manifest.replica.log.start_offset) > former_start_offset:
+    start_offset = manifest.replica.log.start_offset
+    if start_offset > former_start_offset:
         text += (
             f" The log now starts at offset {start_offset}, because earlier offsets are missing."
         )

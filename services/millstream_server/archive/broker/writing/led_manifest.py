@@ -41,7 +41,8 @@ def history_of(replica: Replica) -> LogHistory:
     """Return the offsets and epochs of a log. The writer thread raises the start offset before the
     other values follow, so that offset is read last."""
     log = replica.log
-    epochs, local_start_offset = log.epochs, log.local_start_offset
+    epochs = log.epochs
+    local_start_offset = log.local_start_offset
     return LogHistory(log.start_offset, local_start_offset, log.end_offset, epochs)
 
 
@@ -126,7 +127,8 @@ class LedManifest:
     @property
     def stores_deleted_records(self) -> bool:
         """True while objects may hold records below the log start offset."""
-        pointer, start_offset = self.pointer, self.replica.log.start_offset
+        pointer = self.pointer
+        start_offset = self.replica.log.start_offset
         if pointer is None or not start_offset:
             return False
         if pointer.start_offset < min(start_offset, pointer.end_offset):
@@ -159,7 +161,8 @@ class LedManifest:
     async def head(self) -> Head | None:
         """Return the committed head."""
         self.check_led()
-        if (pointer := self.pointer) is None:
+        pointer = self.pointer
+        if pointer is None:
             return None
         try:
             return await self._archive.manifests.head(self.folder, pointer)
@@ -222,7 +225,9 @@ class LedManifest:
         self, head: Head | None, change: Change, stem: Stem, *, resumes: bool = False
     ) -> None:
         """Write, commit and publish a manifest, without checking for conflicts."""
-        context, folder, previous = self.context, self.folder, self.head_name
+        context = self.context
+        folder = self.folder
+        previous = self.head_name
         limits = Limits(context.config.head_segments, context.config.page_segments)
         revision = await self._archive.manifests.revise(
             folder, head, change, stem, context.clock.wall_ms(), limits
@@ -241,7 +246,8 @@ class LedManifest:
     async def publish(self) -> None:
         """Publish the committed head, unless the leader that committed it has done so."""
         published = await self.check()
-        if (head := await self.head()) is None:
+        head = await self.head()
+        if head is None:
             return
         if head.name in published:
             self._note_published(head)
@@ -256,6 +262,7 @@ class LedManifest:
     def _note_published(self, head: Head) -> None:
         self._published = head.name
         if head.start_offset != self._start_offset:
-            self._start_offset, self._start_sequence = head.start_offset, head.sequence
+            self._start_offset = head.start_offset
+            self._start_sequence = head.sequence
         self._superseding = [superseded.sequence for superseded in head.superseded]
         self.collected.intersection_update(self._superseding)

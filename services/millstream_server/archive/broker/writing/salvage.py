@@ -47,7 +47,8 @@ async def find_loss(manifest: LedManifest) -> str:
 async def salvage(manifest: LedManifest, pointer: ArchivePointer) -> tuple[Head, int]:
     """Return a substitute for the committed head. Set all other objects aside, and also return the
     number of segments among them. Raises StoreError, ServiceError and CorruptManifestError."""
-    context, folder = manifest.context, manifest.folder
+    context = manifest.context
+    folder = manifest.folder
     pinned = await pinned_names(manifest, await manifest.list_published())
     listed = await context.names_in(folder.path)
     names = {name for name in listed if 0 < sequence_of(name) <= pointer.sequence} - pinned

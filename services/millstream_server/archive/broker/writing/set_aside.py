@@ -27,7 +27,8 @@ async def set_aside(
     manifest: LedManifest, head: Head | None, segments: Sequence[ArchivedSegment]
 ) -> None:
     """Pin consecutive segments of a head. Raises StoreError."""
-    context, folder = manifest.context, manifest.folder
+    context = manifest.context
+    folder = manifest.folder
     count = context.config.page_segments
     for first in range(0, len(segments), count):
         key = folder.published_key(f"{manifest.new_stem(head)}{SET_ASIDE}")

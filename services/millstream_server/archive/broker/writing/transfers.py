@@ -92,7 +92,8 @@ class ArchivedSegmentRewriter:
     async def _copy_part(
         self, segment: ArchivedSegment, offsets: range, stem: Stem, erased: ErasedOffsets
     ) -> ArchivedSegment:
-        context, folder = self._context, self._folder
+        context = self._context
+        folder = self._folder
         aborted = await context.archive.manifests.aborted(folder, segment)
         upload = SegmentUpload(stem, offsets, segment.epochs, aborted)
         async with context.scratch, self._temporary(2 * segment.size_bytes) as paths:
@@ -134,7 +135,8 @@ class ArchivedSegmentRewriter:
                 start_offset=upload.offsets.start,
                 erased=erased,
             )
-            if isinstance(result := await self._context.broker.sealing.rewrites.run(job), Failed):
+            result = await self._context.broker.sealing.rewrites.run(job)
+            if isinstance(result, Failed):
                 await run_job(self._context.thread, partial(blame, result))
                 raise StorageError(f"{result.path}: {result.message}")
             return await self._send(upload, target)
@@ -162,7 +164,8 @@ class ArchivedSegmentRewriter:
     @asynccontextmanager
     async def _temporary(self, needed_bytes: int) -> AsyncIterator[SealedPaths]:
         """Like a trim, this may borrow from the disk's reserve, because uploads free space."""
-        context, broker = self._context, self._context.broker
+        context = self._context
+        broker = self._context.broker
         total_bytes, free_bytes = await run_job(context.thread, broker.directory.disk_usage)
         needed_bytes += free_bytes_min(RewriteKind.TRIM, broker.disk.reserve_bytes)
         if total_bytes and free_bytes < needed_bytes:
@@ -178,7 +181,8 @@ class ArchivedSegmentRewriter:
                 context.thread.submit(partial(self._files.remove, path), _ignore)
 
     async def _download(self, source: ObjectRef, path: str) -> None:
-        context, key = self._context, self._folder.key(source.name)
+        context = self._context
+        key = self._folder.key(source.name)
         for position in range(0, source.size_bytes, _DOWNLOAD_BYTES):
             length = min(_DOWNLOAD_BYTES, source.size_bytes - position)
             data = await context.archive.store.get_range(key, position, length)
@@ -210,7 +214,8 @@ class SegmentTransfers(ArchivedSegmentRewriter):
     async def upload(self, segment: SealedSegment, offsets: range, stem: Stem) -> ArchivedSegment:
         """Upload a local segment from an offset on. Raises LogChangedError if the segment has left
         the log. Corrupt records take the log offline, so that it is repaired."""
-        log, generation = self._log, self._log.generation
+        log = self._log
+        generation = self._log.generation
         aborted = log.aborted_between(offsets.start, offsets.stop)
         upload = SegmentUpload(stem, offsets, log.epochs.entries, aborted)
 

@@ -129,7 +129,8 @@ class BackupDriver:
 
     async def _step(self) -> None:
         self._observe()
-        count, now_ms = len(self._requests), self._clock.monotonic_ms()
+        count = len(self._requests)
+        now_ms = self._clock.monotonic_ms()
         if not self._is_driving:
             self._resign()
             self._respond(count, ServiceError(Reason.UNAVAILABLE, "no broker can drive it yet"))
@@ -143,7 +144,8 @@ class BackupDriver:
         self._report()
 
     def _observe(self) -> None:
-        wall_ms, commit = self._clock.wall_ms(), self._cluster.image.backups.commit
+        wall_ms = self._clock.wall_ms()
+        commit = self._cluster.image.backups.commit
         if self._interval_ms and self._is_possible and self._progress.expected_since_ms is None:
             self._progress.expected_since_ms = wall_ms
         self._schedule.observe(commit, wall_ms=wall_ms, now_ms=self._clock.monotonic_ms())
@@ -192,7 +194,8 @@ class BackupDriver:
         self._progress.cleanup_error = self._cleanup_backoff.reason
 
     async def _take_point(self) -> None:
-        lost_keys, self._lost_keys = self._lost_keys, []
+        lost_keys = self._lost_keys
+        self._lost_keys = []
         self._context.suspects.backup_keys.update(lost_keys)
         force = any(not request.done() for request in self._forcing)
         previous = await self._publish()
@@ -203,7 +206,8 @@ class BackupDriver:
                 _log.warning("the continuous backup is lost, so all records are copied again")
             self._next = NextPoint(self._context, self._cuts, self._leaders, previous)
         problems = (await self._next.take(lost_keys, force=force)).problems
-        self._next, self._skipped = None, ""
+        self._next = None
+        self._skipped = ""
         if problems:
             (topic, number), problem = min(problems.items())
             count = counted(len(problems), "partition")

@@ -42,7 +42,8 @@ class BackupGarbageCollector:
 
     def is_due(self) -> bool:
         """Return True if it is time for a scan that may find something."""
-        context, commit = self._context, self._context.broker.cluster.image.backups.commit
+        context = self._context
+        commit = self._context.broker.cluster.image.backups.commit
         return (
             commit is not None
             and commit.point.name != self._clean_at
@@ -55,7 +56,8 @@ class BackupGarbageCollector:
         context = self._context
         self._next_ms = context.clock.monotonic_ms() + self._period_ms
         published = await ensure_published(context)
-        commit, sources = published.image.backups.commit, context.pins.sources()
+        commit = published.image.backups.commit
+        sources = context.pins.sources()
         if commit is None or published.point is None:
             return
         keys = await find_garbage(context.pins.loader, published.root, [published.point], sources)
@@ -96,7 +98,8 @@ async def _unused_keys(
 ) -> list[str]:
     if any(folder.topic_id == topic_id for folder, _ in context.pins.sources()):
         raise ServiceError(Reason.UNAVAILABLE, "an erasure waits for the restore of a topic")
-    point, used = published.point, set[str]()
+    point = published.point
+    used = set[str]()
     for folder, backup in point.partitions(published.root) if point else ():
         if folder.topic_id == topic_id:
             names = await referenced_names(context.pins.loader, folder, [backup.manifest])

@@ -47,7 +47,8 @@ class LeaderCalls:
     ) -> CopyResults:
         results: CopyResults = {}
         for first in range(0, len(tasks), _TASKS_PER_CALL):
-            request, batch = deepcopy(common), tasks[first : first + _TASKS_PER_CALL]
+            request = deepcopy(common)
+            batch = tasks[first : first + _TASKS_PER_CALL]
             request.tasks.extend(map(json.encode, batch))
             try:
                 if node_id == self._context.node_id:

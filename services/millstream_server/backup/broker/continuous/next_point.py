@@ -76,7 +76,8 @@ class NextPoint:
         """Run the round, and commit its point. With ``force``, the point lacks the records that the
         logs have lost. Raises StoreError and ServiceError."""
         self._force = force
-        context, root = self._context, self._previous.root
+        context = self._context
+        root = self._previous.root
         for _ in range(_ATTEMPTS):
             try:
                 result = await self._round.run(lost_keys)
@@ -97,7 +98,8 @@ class NextPoint:
 
     async def _copy(self, cut: Cut, tasks: Sequence[CopyTask]) -> CopyResults:
         image = self._cluster.image
-        if (commit := image.backups.commit) and commit.sequence > self._previous.sequence:
+        commit = image.backups.commit
+        if commit and commit.sequence > self._previous.sequence:
             raise _SupersededError
         common = CopyPartitionsRequest(
             archive_id=self._previous.image.archive.archive_id,

@@ -52,7 +52,8 @@ class PartitionCopier:
         """Return the result of each task. Raises ServiceError if none can run."""
         if not request.tasks:
             return pb.CopyPartitionsResponse()
-        context, image = self._context, self._cluster.image
+        context = self._context
+        image = self._cluster.image
         if request.archive_id != image.archive.archive_id:
             raise ServiceError(Reason.VERSION_CONFLICT, "the archive has been replaced")
         try:
@@ -111,7 +112,8 @@ class PartitionCopier:
             return await self._copier.copy(folder, task.previous, None, plan)
         if plan.lost:  # The archive may share these objects.
             self._context.suspects.add(task.key, plan.lost)
-        source, pins = self._captures.source(cut_id, task.key), self._context.pins
+        source = self._captures.source(cut_id, task.key)
+        pins = self._context.pins
         if task.previous and not task.force and has_lost_records(task.previous, source.state):
             raise ServiceError(Reason.VERSION_CONFLICT, lost_records_problem(task.topic))
         status = self._context.broker.archiving.partitions.get(task.key)
@@ -129,11 +131,14 @@ class PartitionCopier:
     async def _rewrite(
         self, folder: PartitionFolder, segment: ArchivedSegment, erased: ErasedOffsets, stem: Stem
     ) -> ArchivedSegment:
-        context, image = self._context, self._cluster.image
-        if (topic := image.topics.get(folder.topic_id)) is None:
+        context = self._context
+        image = self._cluster.image
+        topic = image.topics.get(folder.topic_id)
+        if topic is None:
             point = await context.pins.point(image.backups.commit)
             kept = {each.topic_id: each.settings for each in point.topics} if point else {}
-            if (exported := kept.get(folder.topic_id.hex())) is None:
+            exported = kept.get(folder.topic_id.hex())
+            if exported is None:
                 raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
             topic = decode_image(exported).topics[folder.topic_id]
         defaults = context.broker.config

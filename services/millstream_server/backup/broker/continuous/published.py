@@ -14,7 +14,8 @@ from millstream_server.backup.points import publish_point, published_names
 async def ensure_published(context: ArchiverContext) -> PublishedPoint:
     """Publish the committed point, unless its driver has done so. Raises StoreError, and
     ServiceError if the archive has a newer point, which may be the only copy of its records."""
-    cluster, store = context.broker.cluster, context.archive.store
+    cluster = context.broker.cluster
+    store = context.archive.store
     await context.archive.confirm()
     names = await published_names(store, root_of(cluster.image))
     current = PublishedPoint(await cluster.read_barrier(), None)

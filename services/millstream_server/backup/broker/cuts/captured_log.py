@@ -45,7 +45,8 @@ from millstream_server.storage.segment.sealed_segment import SealedSegment
 # Small reads keep the threads and the connection available to consumers.
 _READ_BYTES_MAX = 256 * 1024
 # A read holds the GIL for each batch, so logs with small batches get smaller reads.
-_READ_BATCHES, _READ_BYTES_MIN = 64, 32 * 1024
+_READ_BATCHES = 64
+_READ_BYTES_MIN = 32 * 1024
 # A client gives the files of a segment its own names.
 _UNNAMED = Stem(0, 0, "0")
 
@@ -85,7 +86,8 @@ class CapturedLog:
     @property
     def record_bytes(self) -> int:
         """The average size of a record."""
-        start, reader = self._start_offset, self._replicas.reader
+        start = self._start_offset
+        reader = self._replicas.reader
         total_bytes = reader.readable_bytes(self._replica, READ_UNCOMMITTED, start, self.end_offset)
         return max(1, total_bytes // max(1, self.end_offset - start))
 
@@ -105,7 +107,8 @@ class CapturedLog:
 
     async def read(self, start_offset: int, end_offset: int, bytes_max: int) -> bytes:
         """Return stored batches, within the broker's budget for cold reads."""
-        reader, replica = self._replicas.reader, self._replica
+        reader = self._replicas.reader
+        replica = self._replica
         limits = min(bytes_max, self._read_bytes), min(end_offset, self.end_offset)
 
         def read() -> bytes:
@@ -170,7 +173,8 @@ class CapturedLog:
         compares the checksum, because a rewrite can keep the offsets."""
         length = min(bytes_max, _READ_BYTES_MAX)
         with self._reading(offsets.start):
-            if (segment := self._local_segment(offsets)) is None:
+            segment = self._local_segment(offsets)
+            if segment is None:
                 return await self._evicted.read_file(offsets, suffix, position, length)
             read = partial(self._read_local_file, segment, suffix, position, length)
             return await self._replicas.reader.read_on_pool(self._replica, offsets.start, read, len)
@@ -181,7 +185,8 @@ class CapturedLog:
         if suffix == ABORTED:
             aborted = self._log.aborted_between(segment.base_offset, segment.tail.next_offset)
             return encode_aborted(aborted)[position : position + length]
-        paths, files = segment.sealed_paths, self._log.directory.files
+        paths = segment.sealed_paths
+        files = self._log.directory.files
         if path := {PARQUET: paths.parquet, OUTLINE: paths.outline, INDEX: paths.index}.get(suffix):
             # The caller then reads batches instead, which finds out whether the disk has failed.
             with suppress(OSError), closing(files.open(path, read_only=True)) as file:
@@ -206,8 +211,11 @@ class CapturedLog:
             self._context.reads.submit(upload.close, lambda _result, _error: None)
 
     async def _verified_entry(self, upload: SegmentUpload) -> ArchivedSegment | None:
-        context, log, entry = self._context, self._log, None
-        if (segment := self._local_segment(upload.offsets)) is None:
+        context = self._context
+        log = self._log
+        entry = None
+        segment = self._local_segment(upload.offsets)
+        if segment is None:
             return None
         with suppress(
             CorruptBatchError, CorruptSegmentError, OSError

@@ -50,7 +50,8 @@ class LogCaptures:
 
     def source(self, cut_id: bytes, key: LogKey) -> CapturedLog:
         """Return a captured log. Raises ServiceError."""
-        if (log := self._logs.get(cut_id, {}).get(key)) is None:
+        log = self._logs.get(cut_id, {}).get(key)
+        if log is None:
             raise ServiceError(
                 Reason.VERSION_CONFLICT,
                 f"the backup's cut has expired, or broker {self._context.node_id} has restarted",
@@ -60,7 +61,8 @@ class LogCaptures:
     def renew(self, cut_id: bytes) -> None:
         """Postpone the expiry of a cut, if this broker has it."""
         if cut_id in self._logs:
-            if (expiry := self._expiries.get(cut_id)) is not None:
+            expiry = self._expiries.get(cut_id)
+            if expiry is not None:
                 expiry.cancel()
             self._expiries[cut_id] = self._context.call_later(CUT_EXPIRY_S, self.release, cut_id)
 

@@ -54,7 +54,8 @@ class ClusterCutter:
 
     async def take(self, *, is_final: bool) -> Cut:
         """Capture the logs of all available leaders. Raises ServiceError."""
-        cut_id, cut_ms = self._random.randbytes(16), self._context.clock.wall_ms()
+        cut_id = self._random.randbytes(16)
+        cut_ms = self._context.clock.wall_ms()
         image = await self._cluster.read_barrier()
         check_backups_allowed(image.metadata_version)
         if image.backups.is_importing:

@@ -56,7 +56,8 @@ class EvictedSegments:
         for ref in (entry.parquet, entry.outline, entry.index, entry.aborted) if entry else ():
             if ref is not None and ref.name.endswith(suffix) and position < ref.size_bytes:
                 with self._archive() as (archive, folder):
-                    key, length = folder.key(ref.name), min(length, ref.size_bytes - position)
+                    key = folder.key(ref.name)
+                    length = min(length, ref.size_bytes - position)
                     return bytes(await archive.store.get_range(key, position, length))
         return b""
 

@@ -22,7 +22,9 @@ async def begin(
     context: BrokerContext, request: pb.BeginBackupRequest, random: Random
 ) -> pb.BeginBackupResponse:
     """Run a round of the continuous backup, or return the root of a separate one."""
-    cluster, config, url = context.cluster, context.config.archive, request.url
+    cluster = context.cluster
+    config = context.config.archive
+    url = request.url
     image = await cluster.read_barrier()
     check_backups_allowed(image.metadata_version)
     is_archive = not url or _location(url) == (parse_url(config.url) if config.url else None)
@@ -67,7 +69,8 @@ async def _back_up_to_archive(
 async def finish(context: BrokerContext, request: pb.FinishBackupRequest) -> None:
     """Record the time of a separate backup, and the erasures that it has applied."""
     backups = (await context.cluster.read_barrier()).backups
-    if (known := backups.destinations.get(request.url)) is None:
+    known = backups.destinations.get(request.url)
+    if known is None:
         raise ServiceError(Reason.INVALID_REQUEST, "no backup to this URL has begun")
     destination = BackupDestination(
         url=request.url,
@@ -80,7 +83,8 @@ async def finish(context: BrokerContext, request: pb.FinishBackupRequest) -> Non
 
 async def read(log: CapturedLog, request: pb.ReadCapturedLogRequest) -> bytes:
     """Return the requested part of a captured log."""
-    start, end = request.start_offset, min(request.end_offset, log.end_offset)
+    start = request.start_offset
+    end = min(request.end_offset, log.end_offset)
     try:
         match request.part:
             case pb.CAPTURED_PART_BATCHES if start < end:

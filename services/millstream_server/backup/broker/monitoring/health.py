@@ -167,7 +167,8 @@ def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
             "delete its noncurrent versions, and see `millstream erase status`"
         )
         yield Finding(Code.ERASURE_PENDING, Severity.WARNING, text)
-    if not (pending := facts.image.backups.pending_erasures()):
+    pending = facts.image.backups.pending_erasures()
+    if not pending:
         return
     oldest = pending[0]
     age_ms = max(0, facts.now_ms - oldest.created_ms)

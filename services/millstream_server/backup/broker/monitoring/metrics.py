@@ -35,7 +35,8 @@ class BackupMetrics(Collector):
     def collect(self) -> Iterator[Metric]:
         """Yield all series."""
         facts = backup_facts(self._context, self._progress)
-        state, age_ms = facts.image.backups, facts.at_risk_ms
+        state = facts.image.backups
+        age_ms = facts.at_risk_ms
         if age_ms is None and facts.expected_since_ms is not None:
             age_ms = max(0, facts.now_ms - facts.expected_since_ms)
         yield GaugeMetricFamily(

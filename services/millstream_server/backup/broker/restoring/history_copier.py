@@ -47,8 +47,10 @@ class HistoryCopier:
     ) -> None:
         self._context = replicas.context
         self._remote = remote_reads(replicas)
-        self._replica, self._log = replica, replica.log
-        self._source, self._offload = source, offload
+        self._replica = replica
+        self._log = replica.log
+        self._source = source
+        self._offload = offload
         self._files = self._log.directory.files
         self._id = self._log.directory.random.randbytes(SEAL_ID_BYTES).hex()
         stem = f"{self._log.path}/restoring-{self._id}"
@@ -56,7 +58,8 @@ class HistoryCopier:
 
     async def remaining_bytes(self) -> int:
         """Estimate the size of the entries that the log lacks."""
-        log, size_bytes = self._log, 0
+        log = self._log
+        size_bytes = 0
         for span in (await self._remote.access.sources.open(log.key)).listing.spans:
             count = min(span.end_offset, log.evicted_end) - max(span.base_offset, log.start_offset)
             size_bytes += span.size_bytes * max(0, count) // (span.end_offset - span.base_offset)
@@ -79,7 +82,9 @@ class HistoryCopier:
             await self._offload(self._remove_files)
 
     async def _part_below(self, end_offset: int) -> _MissingPart:
-        access, key, last = self._remote.access, self._log.key, end_offset - 1
+        access = self._remote.access
+        key = self._log.key
+        last = end_offset - 1
 
         async def look_up() -> _MissingPart:
             listing = await access.sources.listing(key, last)
@@ -92,7 +97,9 @@ class HistoryCopier:
 
     async def _with_older_chunks(self, newest: _MissingPart) -> list[_MissingPart]:
         """Return the parts of one segment, newest first."""
-        parts, config, size_bytes = [newest], self._log.config, newest.entry.record_bytes
+        parts = [newest]
+        config = self._log.config
+        size_bytes = newest.entry.record_bytes
         while parts[-1].offsets.start > self._log.start_offset:
             older = await self._part_below(parts[-1].offsets.start)
             size_bytes += older.entry.record_bytes
@@ -107,7 +114,8 @@ class HistoryCopier:
         return parts
 
     async def _copy_batches(self, parts: Sequence[_MissingPart]) -> None:
-        log, position = self._log, 0
+        log = self._log
+        position = 0
         await self._offload(self._remove_files)
         offsets = range(parts[-1].offsets.start, parts[0].offsets.stop)
         async for frames in self._remote.batches(log.key, offsets, log.config.log_append_time):
@@ -155,7 +163,8 @@ class HistoryCopier:
         return position + len(data)
 
     async def _prepend(self, name: SegmentName, parts: Sequence[_MissingPart]) -> None:
-        log, aborted = self._log, [each for part in parts for each in part.aborted]
+        log = self._log
+        aborted = [each for part in parts for each in part.aborted]
         older = await self._offload(partial(load_segment, log, name, self._paths))
         end_offset = parts[0].offsets.stop
         if older.segment.tail.next_offset != end_offset:

@@ -120,7 +120,8 @@ class ReplicaRestorer:
 
     async def _step(self, key: LogKey) -> bool:
         """Seed the log or copy a segment. Return False if there is nothing to do."""
-        if (source := self._source(key)) is None:
+        source = self._source(key)
+        if source is None:
             return False
         if key in self._unseeded:
             await self._seed(key)
@@ -142,9 +143,11 @@ class ReplicaRestorer:
         context = self._context
         async with self._reporting:
             # After a repair, the source must stay although the former log no longer needed it.
-            if (source := self._source(key)) and self._reported(source).is_done:
+            source = self._source(key)
+            if source and self._reported(source).is_done:
                 await report_restores(context.cluster, [self._progress(key, source)])
-        if (source := self._source(key)) is None:
+        source = self._source(key)
+        if source is None:
             return
         topic = context.cluster.image.topics[key.topic_id]
         config = self._unseeded[key]
@@ -171,7 +174,8 @@ class ReplicaRestorer:
     # Reporting
 
     async def _report(self) -> None:
-        clock, due_ms = self._context.clock, 0
+        clock = self._context.clock
+        due_ms = 0
         while self._tasks:
             await asyncio.sleep(_CHECK_S)
             is_due = clock.monotonic_ms() >= due_ms
@@ -184,8 +188,10 @@ class ReplicaRestorer:
     def _news(self, *, with_progress: bool) -> list[pb.RestoreReport]:
         news = []
         for key in self._tasks:
-            if (source := self._source(key)) is not None:
-                old, new = self._reported(source), self._progress(key, source)
+            source = self._source(key)
+            if source is not None:
+                old = self._reported(source)
+                new = self._progress(key, source)
                 has_changed = (old.remaining_bytes, old.error) != (new.remaining_bytes, new.error)
                 if old.is_done != new.is_done or (with_progress and has_changed):
                     news.append(new)
@@ -200,7 +206,8 @@ class ReplicaRestorer:
         replica = self._replicas.by_key.get(key)
         if replica is None or replica.log.failure is not None:
             return False
-        log, pointer = replica.log, self._context.cluster.image.archive.pointer(*key)
+        log = replica.log
+        pointer = self._context.cluster.image.archive.pointer(*key)
         if log.end_offset < source.end_offset and self._may_start_empty(key):
             return False  # It may still skip the records that its leader has not copied.
         return not log.has_evicted or (

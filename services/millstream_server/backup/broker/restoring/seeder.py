@@ -42,7 +42,9 @@ class LogSeeder:
         offload: Offload,
     ) -> None:
         self._context = replicas.context
-        self._topic, self._source, self._offload = topic, source, offload
+        self._topic = topic
+        self._source = source
+        self._offload = offload
         self._key = key = LogKey(source.topic_id, source.partition)
         remote = remote_reads(replicas)
         self._frames = partial(remote.batches, key, log_append_time=config.log_append_time)
@@ -62,7 +64,8 @@ class LogSeeder:
                 await self._offload(self._seed.discard)
 
     async def _rebuild_offsets(self) -> None:
-        source, origin = self._source, self._context.cluster.image.backups.origin
+        source = self._source
+        origin = self._context.cluster.image.backups.origin
         assert origin is not None
         ends = {topic.topic_id: list(topic.end_offsets) for topic in origin.ends}
         offsets = RestoredGroupOffsets(ends, source.time_ms)
@@ -82,7 +85,8 @@ class LogSeeder:
 
     async def _required_seam(self, manifest: Manifest) -> int:
         """The log must have the transactions that it aborts, and all of an internal topic."""
-        start, end = self._source.start_offset, self._source.end_offset
+        start = self._source.start_offset
+        end = self._source.end_offset
         first_open = min((each.first_offset for each in manifest.open_transactions), default=end)
         offset = start if self._topic.internal else max(start, first_open)
         entry = await self._loader.entry_at(self._folder, manifest, offset)
@@ -95,11 +99,14 @@ class LogSeeder:
             entry = await self._loader.entry_at(self._folder, manifest, seam - 1)
             if not isinstance(entry, Chunk):
                 break
-            seam, size_bytes = entry.base_offset, size_bytes + entry.record_bytes
+            seam = entry.base_offset
+            size_bytes = size_bytes + entry.record_bytes
         return seam
 
     async def _copy_from(self, manifest: Manifest, seam: int) -> None:
-        source, seed, total = self._source, self._seed, manifest.total
+        source = self._source
+        seed = self._seed
+        total = manifest.total
         epochs = EpochHistory(manifest.epochs)
         epochs.truncate_start(source.start_offset)
         newest_ms = max(total.max_timestamp_ms, total.append_timestamp_ms)

@@ -41,7 +41,8 @@ class RestoreServicer:
         response = pb.DescribeRestoresResponse()
         check_imported(image, restores=False)
         if origin := image.backups.origin:
-            response.origin_url, response.origin_time_ms = origin.url, origin.cut_ms
+            response.origin_url = origin.url
+            response.origin_time_ms = origin.cut_ms
             facts = backup_facts(self._context, self._progress)
             response.has_own_backup = facts.newest_ms > origin.time_ms
         sources = defaultdict(list)
@@ -59,10 +60,13 @@ class RestoreServicer:
 def _progress(
     image: Image, topic: TopicState, sources: Sequence[RestoreSource]
 ) -> pb.RestoringTopic:
-    remaining_bytes, unfinished, problems = 0, set(), []
+    remaining_bytes = 0
+    unfinished = set()
+    problems = []
     for source in sources:
         reports = {(report.node_id, report.node_epoch): report for report in source.reports}
-        not_begun, sizes = RestoreReport(remaining_bytes=source.size_bytes), [0]
+        not_begun = RestoreReport(remaining_bytes=source.size_bytes)
+        sizes = [0]
         for node_id in topic.partitions[source.partition].replicas:
             node = image.nodes[node_id]
             report = reports.get((node_id, node.epoch), not_begun)

@@ -123,7 +123,8 @@ async def _restore(
     restore = Restore(store.url, found.root, found.point, context.clock.wall_ms())
     backup = single_topic.find_topic(found.point, request.topic)
     creation, warnings = single_topic.plan_creation(cluster.image, restore, backup)
-    creation.name, creation.attachment.topic_id = request.new_name, request.new_topic_id
+    creation.name = request.new_name
+    creation.attachment.topic_id = request.new_topic_id
     warnings += [gap async for gap in single_topic.gaps_of(BackupLoader(store), found.root, backup)]
     if request.validate_only:
         check_restorable(cluster.image, creation)

@@ -50,7 +50,8 @@ class Api(Struct, Generic[Request, Response], frozen=True):
         version = None
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
-            at, client_id = _CLIENT_ID_AT, ""
+            at = _CLIENT_ID_AT
+            client_id = ""
             if size > 0:
                 client_id = str(data[at : (at := at + size)], "utf-8", "replace")
             elif size < -1:

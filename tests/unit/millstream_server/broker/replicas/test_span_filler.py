@@ -11,7 +11,7 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.scrub import Scrub
-from millstream_server.broker.replicas import span_filler as filling
+from millstream_server.broker.replicas import span_filler
 from millstream_server.broker.state.isolation import READ_COMMITTED
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.jobs import Failed, FailureKind
@@ -201,7 +201,7 @@ async def test_the_age_of_a_sealed_record_is_known(node, log):
 
 
 async def test_an_idle_broker_keeps_no_rebuilt_batches(node, log, monkeypatch):
-    monkeypatch.setattr(filling, "_UNUSED_S", 0.01)
+    monkeypatch.setattr(span_filler, "_UNUSED_S", 0.01)
     assert await subscribed(node) == VALUES
     await until(lambda: log.directory.filled.size_bytes == 0)
 
