@@ -84,11 +84,13 @@ class Found(NamedTuple):
     pieces: Sequence[pb.LinePiece] = ()
 
 
-class _Scans:
+class _PartitionScans:
     """The scans of one partition."""
 
     def __init__(self, key: LogKey, topic: str, wanted: Wanted) -> None:
-        self._key, self._topic, self._wanted = key, topic, wanted
+        self._key = key
+        self._topic = topic
+        self._wanted = wanted
         self._sampled: set[int] = set()
 
     async def run(self, step: _Step, offsets: range) -> AsyncIterator[Found]:
@@ -158,9 +160,11 @@ class MatchFinder:
 
     async def in_log(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
         """Scan a leader's log up to its end."""
-        log, epoch = replica.log, replica.state.leader_epoch
-        scans = _Scans(log.key, replica.state.topic, wanted)
-        stable_end, end = self._reader.end_offset(replica, READ_COMMITTED), log.written_end_offset
+        log = replica.log
+        epoch = replica.state.leader_epoch
+        scans = _PartitionScans(log.key, replica.state.topic, wanted)
+        stable_end = self._reader.end_offset(replica, READ_COMMITTED)
+        end = log.written_end_offset
         committed = partial(_unless_deleted, replica, self._search.search)
         batches = partial(_unless_deleted, replica, partial(self._scan_batches, replica))
         with scans.reporting():
@@ -180,7 +184,7 @@ class MatchFinder:
     async def in_set_aside(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
         """Scan the segments that a leader's archive has set aside."""
         log = replica.log
-        scans = _Scans(log.key, replica.state.topic, wanted)
+        scans = _PartitionScans(log.key, replica.state.topic, wanted)
         with scans.reporting():
             async for listing in set_aside_listings(self._replicas, log.key):
                 async for found in self._in_listing(scans, listing, log.config, listing.offsets):
@@ -188,7 +192,8 @@ class MatchFinder:
 
     def _check_archive(self, replica: Replica) -> None:
         """Archived records that contradict the log cannot be scanned until they are set aside."""
-        context, key = self._replicas.context, replica.log.key
+        context = self._replicas.context
+        key = replica.log.key
         status = context.archiving.partitions.get(key)
         reason = status.conflict if status else ""
         if replica.settings.tiering and not reason:  # The status lags behind an election.
@@ -203,7 +208,7 @@ class MatchFinder:
         self, key: LogKey, topic: str, wanted: Wanted, end_offset: int
     ) -> AsyncIterator[Found]:
         """Scan the records below an offset in the continuous backup. The topic may be deleted."""
-        scans = _Scans(key, topic, wanted)
+        scans = _PartitionScans(key, topic, wanted)
         with scans.reporting():
             if end_offset == 0 or (backup := await backup_listing(self._replicas, key)) is None:
                 return
@@ -213,7 +218,7 @@ class MatchFinder:
                 yield found
 
     async def _in_listing(
-        self, scans: _Scans, listing: Listing, config: LogConfig, offsets: range
+        self, scans: _PartitionScans, listing: Listing, config: LogConfig, offsets: range
     ) -> AsyncIterator[Found]:
         archive = self._search.archive
         rows = partial(archive.search_in, listing, config)
@@ -234,11 +239,13 @@ class MatchFinder:
         """Yield ranges that include all aborted records below an offset."""
         log = replica.log
         # In this order, the archive has whatever an eviction removes from the index.
-        index, local_start = log.aborted, log.local_start_offset
+        index = log.aborted
+        local_start = log.local_start_offset
         local = partial(aborted_offsets, index, range(local_start, end_offset))
         for offsets in await run_job(self._replicas.context.reads, local):
             yield offsets
-        if (start_offset := log.start_offset) < local_start:
+        start_offset = log.start_offset
+        if start_offset < local_start:
             listing = await remote_reads(self._replicas).access.listing(log.key, local_start - 1)
             async for entry in listing.entries(start_offset, local_start):
                 own = range(entry.base_offset, min(entry.end_offset, local_start))
@@ -249,7 +256,9 @@ class MatchFinder:
         self, replica: Replica, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
         """Scan the first batches of some offsets, whether or not they are committed."""
-        log, start, end = replica.log, request.start_offset, request.end_offset
+        log = replica.log
+        start = request.start_offset
+        end = request.end_offset
 
         def read() -> Run:
             if start < replica.last_stable_offset:
