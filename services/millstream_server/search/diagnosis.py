@@ -46,7 +46,7 @@ class _Topic:
         self.open: set[str] = set()
 
 
-class Diagnosis:
+class FieldDiagnosis:
     """Collects the evidence from the scans of one search."""
 
     def __init__(self, query: Term | None, counting: search_pb.SearchCounting) -> None:
@@ -88,7 +88,8 @@ class Diagnosis:
         topic.matched.update(results.matched)
         self._matched.update(results.matched)
         asked = set(probes.queries).intersection(self._probes.values())
-        if undecided := asked.difference(results.matched, results.excluded):
+        undecided = asked.difference(results.matched, results.excluded)
+        if undecided:
             topic.open |= undecided
             topic.samples += bool(results.sampled_lines) or probes.without_sample
         if len(self._names) < _NAMES_MAX:
@@ -97,7 +98,8 @@ class Diagnosis:
 
     def conclude(self, *, is_complete: bool, is_following: bool = False) -> None:
         """Update the warnings. ``is_complete`` says that every chunk has been scanned."""
-        earlier, self._unmet = self._unmet, {}
+        earlier = self._unmet
+        self._unmet = {}
         if self._topics_of_old_leaders:  # Their hits may have the fields.
             return
         sampled = {name: topic for name, topic in self._topics.items() if topic.sampled_lines}
@@ -159,7 +161,8 @@ def _suggestion(wanted: str, known: set[str], subject: str) -> str:
     near = sorted(names, key=lambda name: len(letters.symmetric_difference(name)))[:_COMPARED_MAX]
     similar = get_close_matches(wanted, near, _SIMILAR_MAX, _SIMILARITY_MIN)
     similar += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
-    if chosen := [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]:
+    chosen = [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]
+    if chosen:
         return f" Did you mean {' or '.join(chosen)}?"
     return f" {subject} include {_listed(list(names.values()))}." if names else ""
 

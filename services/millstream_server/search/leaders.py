@@ -78,7 +78,8 @@ class Leaders:
     ) -> pb.SearchSpanResponse:
         """Search a chunk. Retries for as long as a failover may take, and then raises
         ServiceError."""
-        deadline_ms, account = None, self._caller.account
+        deadline_ms = None
+        account = self._caller.account
         await account.wait((SEARCH_TIME,))
         while True:
             try:
@@ -97,7 +98,8 @@ class Leaders:
     async def _search_once(
         self, partition: PartitionRange, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
-        leader, now_ms = self._leader(partition), self._context.clock.monotonic_ms
+        leader = self._leader(partition)
+        now_ms = self._context.clock.monotonic_ms
         if request.is_archived and leader in self._outages:
             until_ms, failure = self._outages[leader]
             if now_ms() < until_ms:

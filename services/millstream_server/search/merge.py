@@ -6,6 +6,9 @@ have not been scanned. The time index provides upper bounds, so a search for the
 little. Only sealed segments provide lower bounds, so a search for the oldest hits first visits
 every unsealed chunk of its time range.
 
+For example, a newest-first search holds hits from 12:05 and 12:01, and has a chunk left whose bound
+is 12:03. It returns the first hit, and must scan the chunk before it returns the second.
+
 Partitions that were written at the same time all have hits waiting, so each scan asks only for its
 partition's share of the memory. If the waiting hits still exceed the limit, those that sort last
 are dropped, and scanned again when they are needed.
@@ -40,7 +43,7 @@ _PLANNED_PART = 3 / 4
 _KEPT_PART = 31 / 32
 
 
-class Chunk(NamedTuple):
+class QueuedChunk(NamedTuple):
     """Offsets of one range that have yet to be scanned."""
 
     #: No hit of the chunk ranks lower.
@@ -53,8 +56,20 @@ class Chunk(NamedTuple):
     hits_min: int = 0
     is_archived: bool = False
 
+    @property
+    def time_rank(self) -> float:
+        """The chunk's bound in nanoseconds, negated if the newest hits come first."""
+        time_rank, _, _ = self.rank
+        return time_rank
 
-class Page:
+    @property
+    def range_index(self) -> int:
+        """The index of the chunk's range."""
+        _, signed_index, _ = self.rank
+        return abs(signed_index)
+
+
+class HitPage:
     """The hits for one response. It exceeds its size only if it has a single hit."""
 
     def __init__(self, hits_max: int, bytes_max: int) -> None:
@@ -89,7 +104,7 @@ class _Run:
         self.offsets = array("q", [hit.record.offset for hit in hits])
         self.stored_bytes_per_hit = response.searched_bytes // len(hits)
         #: The chunk of the hits that were dropped. They sort after the others.
-        self.dropped: Chunk | None = None
+        self.dropped: QueuedChunk | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -101,17 +116,21 @@ class _Run:
 
     def drop(self, count: int, sign: int) -> None:
         """Drop the hits that sort last."""
-        rank, offsets = self.rank(count - 1, sign), self.offsets[:count]
-        self.hits, self.offsets = self.hits[count:], self.offsets[count:]
-        self.times_ms, self.nanos = self.times_ms[count:], self.nanos[count:]
-        if (earlier := self.dropped) is not None:
+        rank = self.rank(count - 1, sign)
+        offsets = self.offsets[:count]
+        self.hits = self.hits[count:]
+        self.offsets = self.offsets[count:]
+        self.times_ms = self.times_ms[count:]
+        self.nanos = self.nanos[count:]
+        earlier = self.dropped
+        if earlier is not None:
             offsets.extend((earlier.start_offset, earlier.end_offset - 1))
             count += earlier.hits_min
         size_bytes = count * self.stored_bytes_per_hit
-        self.dropped = Chunk(rank, min(offsets), max(offsets) + 1, size_bytes, count)
+        self.dropped = QueuedChunk(rank, min(offsets), max(offsets) + 1, size_bytes, count)
 
 
-class Merge:
+class HitMerge:
     """Merges the hits of some ranges. It advances each range as it returns its hits."""
 
     def __init__(
@@ -128,9 +147,9 @@ class Merge:
         self._memory_bytes = memory_bytes
         # The nanoseconds of the hit that can sort first within a millisecond.
         self._first_nanos = NANOS_PER_MS - 1 if newest_first and sort_by_nanos else 0
-        self._waiting: list[Chunk] = []
+        self._waiting: list[QueuedChunk] = []
         # The chunks that are being scanned, with the memory that their hits may need.
-        self._scanning: dict[Chunk, int] = {}
+        self._scanning: dict[QueuedChunk, int] = {}
         self._runs: list[tuple[_Rank, int, _Run]] = []
         self._run_numbers = count()
         self._held_bytes = 0
@@ -148,7 +167,8 @@ class Merge:
         for index, partition in enumerate(ranges):
             assert partition.end_offset is not None
             first = -math.inf
-            if (after := partition.after) is not None:
+            after = partition.after
+            if after is not None:
                 first = self._time_rank(
                     after.timestamp_ms, min(after.nanos, NANOS_PER_MS - 1) if sort_by_nanos else 0
                 )
@@ -172,17 +192,17 @@ class Merge:
         first = min([self._barrier(), *(rank for rank, _, _ in self._runs[:1])])[0]
         return None if math.isinf(first) else self._sign * int(first) // NANOS_PER_MS
 
-    def range_of(self, chunk: Chunk) -> PartitionRange:
+    def range_of(self, chunk: QueuedChunk) -> PartitionRange:
         """Return the range that a chunk belongs to."""
-        return self._ranges[abs(chunk.rank[1])]
+        return self._ranges[chunk.range_index]
 
-    def share_bytes(self, chunk: Chunk) -> int:
+    def share_bytes(self, chunk: QueuedChunk) -> int:
         """Return the size of the hits at which the scan of a chunk should stop."""
-        weight = self._weights[abs(chunk.rank[1])]
+        weight = self._weights[chunk.range_index]
         share = weight / max(weight, self._open_weight)
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
 
-    def next_chunk(self, *, needs_few_hits: bool = False) -> Chunk | None:
+    def next_chunk(self, *, needs_few_hits: bool = False) -> QueuedChunk | None:
         """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``."""
         if not self._waiting:
             return None
@@ -205,7 +225,7 @@ class Merge:
         self._scanning[chunk] = share_bytes
         return chunk
 
-    def scanned(self, chunk: Chunk, response: pb.SearchSpanResponse) -> None:
+    def scanned(self, chunk: QueuedChunk, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
         index = self._end_scan(chunk)
         if index not in self._open:
@@ -214,7 +234,7 @@ class Merge:
         self._archived_ahead_max += chunk.is_archived
         hits_min = max(chunk.hits_min, 2 * len(response.hits))
         for rest in response.remaining:
-            first = chunk.rank[0]
+            first = chunk.time_rank
             if rest.HasField("bound_ms"):
                 nanos = 0 if rest.bound_has_no_nanos else self._first_nanos
                 first = max(first, self._time_rank(rest.bound_ms, nanos))
@@ -230,7 +250,7 @@ class Merge:
             self._drop_last_hits()
         self._close(index)
 
-    def skipped(self, chunk: Chunk, error: ServiceError, *, resumable: bool) -> None:
+    def skipped(self, chunk: QueuedChunk, error: ServiceError, *, resumable: bool) -> None:
         """Continue a range without a chunk that cannot be read at present. If ``resumable``, a
         cursor keeps the chunk, unless the range returns a hit that may sort after it."""
         index = self._end_scan(chunk)
@@ -244,7 +264,7 @@ class Merge:
             self._lose(index, error)
         self._close(index)
 
-    def failed(self, chunk: Chunk) -> None:
+    def failed(self, chunk: QueuedChunk) -> None:
         """Give up the range of a chunk that cannot be scanned. Its position stays where it is, so a
         later search can continue it."""
         index = self._end_scan(chunk)
@@ -252,15 +272,16 @@ class Merge:
             return
         self._open_weight -= self._weights[index]
         self.remaining_bytes -= sum(
-            other.size_bytes for other in self._waiting if abs(other.rank[1]) == index
+            other.size_bytes for other in self._waiting if other.range_index == index
         )
-        self._waiting = sorted(other for other in self._waiting if abs(other.rank[1]) != index)
+        self._waiting = sorted(other for other in self._waiting if other.range_index != index)
         self._held_bytes -= sum(run.size_bytes for _, _, run in self._runs if run.index == index)
-        self._runs = sorted(entry for entry in self._runs if entry[2].index != index)
+        self._runs = sorted((rank, at, run) for rank, at, run in self._runs if run.index != index)
 
-    def take(self, page: Page) -> None:
+    def take(self, page: HitPage) -> None:
         """Move the next hits whose order is certain to a page, until that is full."""
-        runs, barrier = self._runs, self._barrier()
+        runs = self._runs
+        barrier = self._barrier()
         while runs and runs[0][0] < barrier:
             rank, number, run = runs[0]
             if not page.add(run.hits[-1]):
@@ -280,7 +301,8 @@ class Merge:
 
     def note_progress(self) -> None:
         """Advance every range to ``reached_ms``, so that a cursor skips what has been searched."""
-        if (reached_ms := self.reached_ms) is not None:
+        reached_ms = self.reached_ms
+        if reached_ms is not None:
             for index, count_open in self._open.items():
                 if count_open and index not in self._skipped:
                     self._ranges[index].skip_to(reached_ms, newest_first=self._sign < 0)
@@ -294,11 +316,11 @@ class Merge:
     def _time_rank(self, time_ms: int, nanos: int) -> int:
         return self._sign * (time_ms * NANOS_PER_MS + nanos)
 
-    def _is_ahead(self, chunk: Chunk) -> bool:
+    def _is_ahead(self, chunk: QueuedChunk) -> bool:
         """True if other hits may be returned before this chunk is needed."""
         if self._runs and self._runs[0][0] < chunk.rank:
             return True
-        return any(other.rank[0] < chunk.rank[0] for other in self._scanning)
+        return any(other.time_rank < chunk.time_rank for other in self._scanning)
 
     def _barrier(self) -> _Rank:
         """Return the lowest rank that a hit of an unscanned chunk can have."""
@@ -306,19 +328,20 @@ class Merge:
         return min((chunk.rank for chunk in chunks), default=(math.inf, 0, 0))
 
     def _add(self, index: int, first: float, span: pb.RemainingSpan, hits_min: int = 0) -> None:
-        start, end = span.start_offset, span.end_offset
+        start = span.start_offset
+        end = span.end_offset
         rank = first, self._sign * index, start if self._sign > 0 else 1 - end
-        self._push(Chunk(rank, start, end, span.size_bytes, hits_min, span.is_archived))
+        self._push(QueuedChunk(rank, start, end, span.size_bytes, hits_min, span.is_archived))
         self._open[index] += 1
 
-    def _push(self, chunk: Chunk) -> None:
+    def _push(self, chunk: QueuedChunk) -> None:
         heapq.heappush(self._waiting, chunk)
         self.remaining_bytes += chunk.size_bytes
 
-    def _end_scan(self, chunk: Chunk) -> int:
+    def _end_scan(self, chunk: QueuedChunk) -> int:
         del self._scanning[chunk]
         self.remaining_bytes -= chunk.size_bytes
-        return abs(chunk.rank[1])
+        return chunk.range_index
 
     def _drop_last_hits(self) -> None:
         """Free memory. The first hit always stays, so that the search makes progress."""
@@ -339,7 +362,7 @@ class Merge:
             run.drop(dropped_count, self._sign)
             if not run.hits:
                 self._end_run(run)
-        self._runs = [entry for entry in self._runs if entry[2].hits]
+        self._runs = [(rank, at, run) for rank, at, run in self._runs if run.hits]
         heapq.heapify(self._runs)
 
     def _end_run(self, run: _Run) -> None:

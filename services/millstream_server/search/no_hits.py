@@ -31,7 +31,7 @@ class _Cause(NamedTuple):
     predicate: str
 
 
-class NoHits:
+class NoHitsDiagnosis:
     """Collects the evidence from the scans of one search."""
 
     def __init__(self, query: str) -> None:
@@ -53,7 +53,8 @@ class NoHits:
     def take(self, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
         if response.hits or response.counts.groups or response.has_matches:
-            self._causes, self.hints = [], []
+            self._causes = []
+            self.hints = []
         elif response.scan_version or response.worker_us:  # Otherwise, the chunk was only divided.
             self._scans += 1
             self._bytes += response.searched_bytes
@@ -83,7 +84,8 @@ def _causes(query: str) -> Iterator[_Cause]:
         if isinstance(term, Equals) and need.name in _SOURCES:
             advice = f"Check the spelling. A count by {need.name} lists the values."
             yield _Cause((need.probe,), text, f"has {text}. {advice}")
-        if others := [other for other, _ in terms if other != text]:
+        others = [other for other, _ in terms if other != text]
+        if others:
             selection = " AND ".join(others)
             predicate = f"that matches {' '.join(others)} has {_lack(need)}"
             yield _Cause((need.probe, selection), f"{selection} AND ({need.probe})", predicate)

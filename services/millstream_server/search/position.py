@@ -1,4 +1,9 @@
-"""How far a search has come in each partition, and the cursor that stores this. No I/O."""
+"""How far a search has come in each partition, and the cursor that stores this. No I/O.
+
+Hits are returned by time and not by offset, so an offset cannot describe the progress. A position
+such as "offsets 0 to 5000, after the hit at 12:03:07 with offset 4711" can: a search that continues
+scans these offsets again, and skips the hits that sort before that one.
+"""
 
 import zlib
 from collections.abc import Iterable, Mapping
@@ -96,7 +101,9 @@ class PartitionRange:
     def finish(self) -> None:
         """Move to the end of the range, if that is known."""
         if self.end_offset is not None:
-            self.start_offset, self.after, self.is_stored = self.end_offset, None, False
+            self.start_offset = self.end_offset
+            self.after = None
+            self.is_stored = False
 
     def finish_if_before(self, since_ms: int | None) -> None:
         """Finish the range if all of its records are known to be older than the search's start."""
@@ -113,7 +120,8 @@ class PartitionRange:
 
     def fail(self, error: ServiceError) -> None:
         """Note that the range cannot be searched at present, although the search has waited."""
-        self.failure, self.is_unavailable = error, True
+        self.failure = error
+        self.is_unavailable = True
 
     def fail_for_now(self, error: ServiceError, now_ms: int) -> None:
         """Like ``fail``, but the range counts as unavailable only if the failure lasts."""
@@ -124,10 +132,11 @@ class PartitionRange:
 
     def recover(self) -> None:
         """Note that the range can be searched."""
-        self.failure, self.is_unavailable = None, False
+        self.failure = None
+        self.is_unavailable = False
 
 
-class Position:
+class SearchPosition:
     """The state of a search that its cursor preserves."""
 
     def __init__(self, since_ms: int | None, until_ms: int | None, began_ms: int) -> None:
@@ -224,7 +233,7 @@ class Position:
         return cursor.SerializeToString()
 
     @staticmethod
-    def from_cursor(request: search_pb.SearchRequest) -> "Position":
+    def from_cursor(request: search_pb.SearchRequest) -> "SearchPosition":
         """Decode the request's cursor. Raises ServiceError INVALID_REQUEST."""
         try:
             cursor = pb.SearchCursor.FromString(request.cursor)
@@ -242,18 +251,20 @@ class Position:
             raise _invalid("it belongs to a search with other topics, another query or order")
         if cursor.following and not request.follow:
             raise _invalid("it belongs to a search that follows new records, so set follow")
-        position = Position(
+        position = SearchPosition(
             cursor.since_ms if cursor.HasField("since_ms") else None,
             cursor.until_ms if cursor.HasField("until_ms") else None,
             cursor.began_ms,
         )
-        position.following, position.sort_by_nanos = cursor.following, cursor.sort_by_nanos
+        position.following = cursor.following
+        position.sort_by_nanos = cursor.sort_by_nanos
         for topic in cursor.topics:
             for number, entry in enumerate(topic.partitions):
                 partition = PartitionRange(topic.name, topic.topic_id, number)
                 partition.start_offset = entry.start_offset
                 partition.end_offset = entry.end_offset if entry.HasField("end_offset") else None
-                partition.is_stored, partition.is_unavailable = entry.stored, entry.unavailable
+                partition.is_stored = entry.stored
+                partition.is_unavailable = entry.unavailable
                 if entry.HasField("after"):
                     after = entry.after
                     partition.after = HitPosition(after.timestamp_ms, after.nanos, after.offset)

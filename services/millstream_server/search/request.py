@@ -5,7 +5,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import QueryError, hints_about
-from millstream_server.search.position import Position
+from millstream_server.search.position import SearchPosition
 from millstream_server.search.statistics.partial import plan_for
 
 _COUNT_FIELDS_MAX = 4
@@ -25,7 +25,7 @@ def check_query(query: str) -> list[Hint]:
         raise ServiceError(Reason.INVALID_REQUEST, f"query: {error}", details) from None
 
 
-def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
+def starting_position(request: pb.SearchRequest, now_ms: int) -> SearchPosition:
     """Return the position of the request's cursor, or a new one without ranges. Raises ServiceError
     INVALID_REQUEST if a field other than the topics and the query is invalid."""
     if request.HasField("count"):
@@ -33,13 +33,13 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
     if request.follow and request.HasField("offsets"):
         raise _invalid("follow: cannot be combined with offsets")
     if request.cursor:
-        position = Position.from_cursor(request)
+        position = SearchPosition.from_cursor(request)
     else:
         since_ms = time_ms_in("since", request.since, now_ms)
         until_ms = time_ms_in("until", request.until, now_ms)
         if since_ms is not None and until_ms is not None and since_ms >= until_ms:
             raise _invalid("until: must be later than since")
-        position = Position(since_ms, until_ms, now_ms)
+        position = SearchPosition(since_ms, until_ms, now_ms)
     if request.follow and position.until_ms is not None:
         raise _invalid("follow: cannot be combined with until")
     return position

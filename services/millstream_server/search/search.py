@@ -16,15 +16,15 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.context import SearchContext
-from millstream_server.search.diagnosis import Diagnosis
+from millstream_server.search.diagnosis import FieldDiagnosis
 from millstream_server.search.language.foreign_syntax import Hint
 from millstream_server.search.language.parser import has_exact_terms, parse_query
 from millstream_server.search.leaders import Leaders
 from millstream_server.search.memory import MergeMemory, size_factor
-from millstream_server.search.merge import Chunk, Merge, Page
-from millstream_server.search.no_hits import NoHits
+from millstream_server.search.merge import HitMerge, HitPage, QueuedChunk
+from millstream_server.search.no_hits import NoHitsDiagnosis
 from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
-from millstream_server.search.position import PartitionRange, Position
+from millstream_server.search.position import PartitionRange, SearchPosition
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.results.hits import HitSelection
 from millstream_server.search.scope import Scope
@@ -62,7 +62,7 @@ class Search:
         memory: MergeMemory,
         request: search_pb.SearchRequest,
         scope: Scope,
-        position: Position,
+        position: SearchPosition,
         hints: Sequence[Hint],
         aggregation: Aggregation | None = None,
         check_permissions: Callable[[Image], list[str]] = lambda image: [],
@@ -92,15 +92,15 @@ class Search:
             or bool(request.count.statistics)
             or has_exact_terms(request.query)
         )
-        self._diagnosis = Diagnosis(parse_query(request.query), request.count)
+        self._diagnosis = FieldDiagnosis(parse_query(request.query), request.count)
         # The part of a search before its cursor may have had hits.
-        self._no_hits = NoHits("" if request.cursor else request.query)
+        self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
         self._hints = hints
         self._check_permissions = check_permissions
         self._permission_warnings = check_permissions(context.routing.image)
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
-        self._merge = Merge([], newest_first=False, memory_bytes=0)
+        self._merge = HitMerge([], newest_first=False, memory_bytes=0)
         self._earlier_bytes = 0
         self._responded_ms = self._now_ms()
 
@@ -163,7 +163,8 @@ class Search:
                 partition.start_offset = start_offset
 
     async def _follow(self) -> _Responses:
-        position, self._hits_left = self._position, _NO_LIMIT
+        position = self._position
+        self._hits_left = _NO_LIMIT
         if not position.following:
             position.begin_following(self._request)
         image: Image | None = None
@@ -214,7 +215,7 @@ class Search:
         self._earlier_bytes += self._merge.searched_bytes
         scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
         with self._memory.granted(len(ranges)) as memory_bytes:
-            self._merge = Merge(
+            self._merge = HitMerge(
                 ranges,
                 newest_first=self._is_backwards,
                 memory_bytes=memory_bytes,
@@ -226,7 +227,7 @@ class Search:
 
     async def _run_merge(self, scans_max: int) -> _Responses:
         merge = self._merge
-        scans: dict[asyncio.Task[pb.SearchSpanResponse], Chunk] = {}
+        scans: dict[asyncio.Task[pb.SearchSpanResponse], QueuedChunk] = {}
         if not self._position.following:
             yield self._response()
         gather_ms = min(_PROGRESS_MS, len(self._position.ranges) // _PARTITIONS_PER_GATHER_MS)
@@ -261,16 +262,16 @@ class Search:
                 scan.cancel()
             await asyncio.gather(*scans, return_exceptions=True)
 
-    def _new_page(self) -> Page:
+    def _new_page(self) -> HitPage:
         # A larger cursor is spread over more hits.
         factor = size_factor(len(self._position.ranges))
-        return Page(min(self._hits_left, factor * _HITS_MAX), factor * _PAGE_BYTES_MAX)
+        return HitPage(min(self._hits_left, factor * _HITS_MAX), factor * _PAGE_BYTES_MAX)
 
     @property
     def _is_backwards(self) -> bool:
         return self._request.newest_first and self._in_stored
 
-    async def _scan(self, chunk: Chunk) -> pb.SearchSpanResponse:
+    async def _scan(self, chunk: QueuedChunk) -> pb.SearchSpanResponse:
         position = self._position
         partition = self._merge.range_of(chunk)
         request = pb.SearchSpanRequest(
@@ -307,7 +308,9 @@ class Search:
                 await asyncio.sleep(0)
         return response
 
-    async def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
+    async def _take_result(
+        self, chunk: QueuedChunk, scan: asyncio.Task[pb.SearchSpanResponse]
+    ) -> None:
         partition = self._merge.range_of(chunk)
         try:
             response = scan.result()
@@ -348,7 +351,8 @@ class Search:
         hits: Sequence[search_pb.SearchHit] = (),
         counts: Sequence[search_pb.SearchCount] = (),
     ) -> search_pb.SearchResponse:
-        merge, position = self._merge, self._position
+        merge = self._merge
+        position = self._position
         is_counting = self._request.HasField("count")
         if not (is_counting or position.following):
             merge.note_progress()
@@ -378,7 +382,7 @@ class Search:
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
 
 
-def _load(chunks: Iterable[Chunk]) -> float:
+def _load(chunks: Iterable[QueuedChunk]) -> float:
     return sum(_ARCHIVED_LOAD if chunk.is_archived else 1 for chunk in chunks)
 
 

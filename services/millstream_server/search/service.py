@@ -14,7 +14,7 @@ from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 from millstream_server.search.context import SearchContext
 from millstream_server.search.leaders import Leaders
 from millstream_server.search.memory import MergeMemory
-from millstream_server.search.position import Position
+from millstream_server.search.position import SearchPosition
 from millstream_server.search.request import check_query, starting_position
 from millstream_server.search.results.aggregation import Aggregation
 from millstream_server.search.scope import Scope
@@ -135,7 +135,7 @@ class Searches:
         request's patterns need not match any topic."""
         context = self._context
         scope = Scope(request.topics, context.log_topics, caller.access, accepts_topic)
-        position = Position(*times_ms, context.clock.wall_ms())
+        position = SearchPosition(*times_ms, context.clock.wall_ms())
         await self._refresh()
         position.add(scope.topics(self._routing.image))
         leaders = Leaders(context, caller)
@@ -151,7 +151,8 @@ class Searches:
     ) -> list[str]:
         """Return a warning if ACLs hide selected topics from a caller. Even a caller without any
         readable topic gets no error, because such a topic can be created later."""
-        access, log_topics = caller.access, self._context.log_topics
+        access = caller.access
+        log_topics = self._context.log_topics
         if not access.enforced:
             return []
         selected = Scope([pattern], log_topics, access, accepts_topic)
@@ -172,7 +173,7 @@ class Searches:
                 await self._routing.refresh()
 
     async def _select_topics(
-        self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller
+        self, request: pb.SearchRequest, scope: Scope, position: SearchPosition, caller: Caller
     ) -> None:
         await self._refresh()
         if request.follow and scope.has_patterns and caller.access.enforced:
@@ -198,7 +199,7 @@ class Searches:
                 raise ServiceError(Reason.INVALID_REQUEST, "cursor: it names other topics")
 
 
-def _withhold_forbidden(position: Position, scope: Scope, access: Access) -> None:
+def _withhold_forbidden(position: SearchPosition, scope: Scope, access: Access) -> None:
     """Let a search that follows a pattern continue without the topics that have become forbidden.
     If there are too many to list in every response, they stay, and the call is denied."""
     forbidden = [partition for partition in position.ranges if scope.skips(partition.topic)]

@@ -1,7 +1,8 @@
 """Merges the counts and statistics of all chunks of a search, and selects the top series. No I/O.
 
 If the groups outgrow the memory, the rest of the scan only ranks the series. A second scan then
-counts the best *candidates* again, so that every returned group is complete.
+counts the best *candidates* again, so that every returned group is complete. The top ten of a
+million client addresses thus need two scans, but never a million groups in memory.
 """
 
 from collections import Counter
@@ -19,7 +20,7 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 from millstream_server.logs.line.fields import Field
 from millstream_server.search.grouping.series import series_of
 from millstream_server.search.language.groups import condition_for
-from millstream_server.search.results.counts.ranking import NO_SCORE, Ranking, Scoring
+from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
 from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
 from millstream_server.search.results.counts.table import GroupTable
 from millstream_server.search.statistics.partial import plan_for
@@ -45,7 +46,7 @@ class CountTotals:
         self._counting = counting
         self._fields = [Field(name) for name in counting.fields]
         self._plan = plan_for(*counting.statistics)
-        self._scoring = Scoring(counting)
+        self._scoring = SeriesScorer(counting)
         self._memory_bytes = memory_bytes * (_STATISTICS_MEMORY_FACTOR if self._plan.inputs else 1)
         self._table = GroupTable(len(self._fields), self._plan)
         # The same values recur in every chunk and time bucket.
@@ -53,7 +54,7 @@ class CountTotals:
         self._condition_for = lru_cache(_CACHED_VALUES)(condition_for)
         self._bucket_totals: Counter[int] = Counter()
         self._usages = [ValueUsage() for _ in self._plan.inputs]
-        self._ranking: Ranking | None = None
+        self._ranking: SeriesRanking | None = None
         # The series of the second scan with their highest possible scores, best first.
         self._candidates: dict[str, float] = {}
         self._omitted_max = NO_SCORE
@@ -112,9 +113,11 @@ class CountTotals:
 
     def begin_second_scan(self) -> Steps[None]:
         """Choose the candidates."""
-        ranking, self._ranking = self._ranking, None
+        ranking = self._ranking
+        self._ranking = None
         assert ranking is not None
-        ranked, wanted = (yield from ranking.ranked()), self._counting.top or _CUT_SERIES
+        ranked = yield from ranking.ranked()
+        wanted = self._counting.top or _CUT_SERIES
         if ranking.is_complete:
             self._total_series = len(ranked)
         else:
@@ -129,14 +132,18 @@ class CountTotals:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
         if self._counting.top or self._candidates:
             yield from self._keep_top()
-        table, scoring, pace, groups = self._table, self._scoring, Pace(), []
+        table = self._table
+        scoring = self._scoring
+        pace = Pace()
+        groups = []
         for key, count in table.counts.items():
             partial = table.partials.get(key, b"")
             score = scoring.score(count, scoring.reduced(partial)) if partial else count
             groups.append((key[0], -score, table.labels(key[1]), count, partial))
             if pace.ends_step(len(partial)):
                 yield None
-        piece, size_bytes = [], 0
+        piece = []
+        size_bytes = 0
         for bucket_ms, _, labels, count, partial in (yield from sorted_in_steps(groups)):
             group = pb.SearchCount(
                 values=labels,
@@ -150,7 +157,8 @@ class CountTotals:
             size_bytes += group.ByteSize()
             if len(piece) >= _GROUPS_PER_RESPONSE or size_bytes >= _RESPONSE_BYTES_MAX:
                 yield piece
-                piece, size_bytes = [], 0
+                piece = []
+                size_bytes = 0
             elif pace.ends_step(len(partial) * len(self._plan.statistics)):
                 yield None
         if piece:
@@ -180,15 +188,18 @@ class CountTotals:
                 self._ranking = yield from self._rank_table()
                 self._table = GroupTable(len(self._fields), self._plan)
 
-    def _rank_table(self) -> Steps[Ranking]:
-        ranking, pace = Ranking(self._scoring), Pace()
+    def _rank_table(self) -> Steps[SeriesRanking]:
+        ranking = SeriesRanking(self._scoring)
+        pace = Pace()
         for key, count in self._table.counts.items():
             if pace.ends_step(ranking.add(key[1], count, self._table.partials.get(key, b""))):
                 yield
         return ranking
 
     def _keep_top(self) -> Steps[None]:
-        ranking, pace, labelled = (yield from self._rank_table()), Pace(), []
+        ranking = yield from self._rank_table()
+        pace = Pace()
+        labelled = []
         for negated_score, series, _ in (yield from ranking.ranked()):
             labelled.append((negated_score, self._table.labels(series), series))
             if pace.ends_step():

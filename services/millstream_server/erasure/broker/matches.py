@@ -21,7 +21,8 @@ from millstream_server.storage.model.log_key import LogKey
 #: An erasure is one record and one message, and every broker decodes it in memory.
 RUNS_MAX = 500_000
 # A deleted topic may have had any offset and leader epoch.
-_OFFSET_MAX, _EPOCH_MAX = 2**63 - 1, 2**31 - 1
+_OFFSET_MAX = 2**63 - 1
+_EPOCH_MAX = 2**31 - 1
 
 
 def check_run_count(count: int) -> None:
@@ -38,8 +39,10 @@ async def find_matches(
     replicas: Replicas, workers: Workers, request: pb.FindMatchesRequest
 ) -> pb.FindMatchesResponse:
     """Serve `FindMatches`. The log precedes the backup, so that a trim hides no record."""
-    finder, key = MatchFinder(replicas, workers), LogKey(request.topic_id, request.partition)
-    asked, (topic,) = request.wanted, request.wanted.topics
+    finder = MatchFinder(replicas, workers)
+    key = LogKey(request.topic_id, request.partition)
+    asked = request.wanted
+    (topic,) = request.wanted.topics
     wanted = Wanted(
         asked.query,
         asked.since_ms if asked.HasField("since_ms") else None,
@@ -66,7 +69,9 @@ async def find_matches(
             )
         return covered
 
-    replica, start_offset, epoch = None, _OFFSET_MAX, _EPOCH_MAX
+    replica = None
+    start_offset = _OFFSET_MAX
+    epoch = _EPOCH_MAX
     if not request.is_deleted:
         # A deposed leader lacks the records that its successor has acknowledged with acks=1.
         newest = (await replicas.context.cluster.read_barrier()).partition(*key)
@@ -77,7 +82,8 @@ async def find_matches(
         replica.state.check_successors_reconciled(newest)
         replica.state.check_high_watermark_current()
         await collect(finder.in_log(replica, wanted))
-        start_offset, epoch = replica.log.start_offset, replica.state.leader_epoch
+        start_offset = replica.log.start_offset
+        epoch = replica.state.leader_epoch
         in_set_aside = partial(finder.in_set_aside, replica)
         await collect(in_set_aside(wanted), set_aside)
         lines = await SplitLineFinder(in_set_aside, workers, topic, wanted).find()
@@ -124,7 +130,8 @@ async def find_matches(
 async def _add_unscanned_copies(
     replicas: Replicas, replica: Replica, response: pb.FindMatchesResponse
 ) -> None:
-    context, key = replicas.context, replica.log.key
+    context = replicas.context
+    key = replica.log.key
     archiving = context.archiving
     if archiving.set_aside_lists is not None:
         response.unscanned_lists.extend(await archiving.set_aside_lists(key))

@@ -99,7 +99,8 @@ class ArchiveSearch:
     ) -> pb.SearchSpanResponse:
         """Scan the batches that a consumer of one entry would receive, or divide the chunk into
         the entry's pieces. Raises StoreError too."""
-        start, end = request.start_offset, request.end_offset
+        start = request.start_offset
+        end = request.end_offset
         segment = await self._segments.open_in(listing, start, config.log_append_time)
         pieces = [piece for piece in segment.pieces_from(start) if piece.base_offset < end]
         if len(pieces) > 1:
@@ -135,8 +136,10 @@ class ArchiveSearch:
         with_index: bool,
     ) -> pb.SearchSpanResponse:
         """Repeat a scan until the cache has all that it reads. Raises StoreError."""
-        access, task = self._access, pb.ScanTask(request=request)
-        parquet, index = access.file(listing, segment, segment.parquet), None
+        access = self._access
+        task = pb.ScanTask(request=request)
+        parquet = access.file(listing, segment, segment.parquet)
+        index = None
         tail = parquet.size_bytes - segment.tail_bytes, segment.tail_bytes
         missing = [Missing(parquet, (tail,), is_index=True)]
         if with_index and segment.index is not None:

@@ -18,7 +18,8 @@ def archived_chunk(
     config: LogConfig, totals: "Span | ArchivePointer", covered: range, wanted: range
 ) -> StoredChunk:
     """Return the wanted offsets of archived segments, given their totals and their offsets."""
-    start, end = max(covered.start, wanted.start), min(covered.stop, wanted.stop)
+    start = max(covered.start, wanted.start)
+    end = min(covered.stop, wanted.stop)
     size_bytes = totals.record_bytes * (end - start) // len(covered)
     newest_ms = timestamp_by_type(config, totals.max_timestamp_ms, totals.append_timestamp_ms)
     return StoredChunk(start, end, size_bytes, newest_ms, totals.oldest_ms)

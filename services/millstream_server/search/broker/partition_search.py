@@ -57,19 +57,22 @@ class PartitionSearch:
                 found.has_open_transaction = found.end_offset < latest_offset
                 for epoch, start_offset in replica.log.epochs.entries[-_REPORTED_EPOCHS:]:
                     found.epoch_starts[epoch] = start_offset
-                if (newest_ms := replica.log.newest_ms()) is not None:
+                newest_ms = replica.log.newest_ms()
+                if newest_ms is not None:
                     found.newest_ms = newest_ms
                 self._include_evicted(replica, found)
                 found.rejection = self._rejection(replica)
             except ServiceError as error:
-                found.error, found.message = error.reason.number, error.message
+                found.error = error.reason.number
+                found.message = error.message
         return response
 
     def _include_evicted(self, replica: Replica, found: pb.LogRange) -> None:
         """Add the records that are only in the archive. The local ones must have been added before,
         so that a segment that is being evicted counts at least once."""
         local_start = replica.log.local_start_offset
-        if not (offsets := range(replica.log.start_offset, local_start)):
+        offsets = range(replica.log.start_offset, local_start)
+        if not offsets:
             return
         chunk = self._evicted(replica, offsets)
         found.size_bytes += chunk.size_bytes
@@ -158,7 +161,8 @@ class PartitionSearch:
     async def _search_local(
         self, replica: Replica, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
-        start, bytes_max = request.start_offset, self._context.config.search_chunk_bytes
+        start = request.start_offset
+        bytes_max = self._context.config.search_chunk_bytes
         if not request.newest_first:
             bytes_max *= _FULL_SCAN_FACTOR
         try:
@@ -174,15 +178,18 @@ class PartitionSearch:
     async def _scan(
         self, replica: Replica, request: pb.SearchSpanRequest, found: FileRange | SealedSegment
     ) -> pb.SearchSpanResponse:
-        log, start = replica.log, request.start_offset
+        log = replica.log
+        start = request.start_offset
         task = pb.ScanTask(request=request)
         if isinstance(found, FileRange):
-            path, size_bytes = found.path, found.size_bytes
+            path = found.path
+            size_bytes = found.size_bytes
             task.segment.CopyFrom(self._batches(replica, request, found))
         elif start < log.start_offset:  # A trimmed file lacks these rows, which must be reported.
             raise _ChunkMovedError
         else:
-            path, size_bytes = found.store.path, found.size
+            path = found.store.path
+            size_bytes = found.size
             task.sealed.parquet_path = _for_worker(found.parquet_path)
             task.sealed.index_path = _for_worker(found.search_index_path)
         result = await self._workers.run(task)

@@ -23,7 +23,8 @@ async def list_fields(
     searches: Searches, request: fields_pb.ListFieldsRequest, caller: Caller
 ) -> AsyncGenerator[pb.ListFieldsResponse, None]:
     """Yield the responses. Raises ServiceError."""
-    if problem := _problem_with(request):
+    problem = _problem_with(request)
+    if problem:
         raise ServiceError(Reason.INVALID_REQUEST, problem)
     search = pb.SearchRequest(
         topics=request.topics,
@@ -33,7 +34,8 @@ async def list_fields(
         newest_first=request.provisional,
         count=pb.SearchCounting(),
     )
-    listed_lines, progress = 0, pb.SearchProgress()
+    listed_lines = 0
+    progress = pb.SearchProgress()
     with searches.admitted():
         for with_prefixes in (False, True):
             totals = FieldTotals(request, with_prefixes=with_prefixes)

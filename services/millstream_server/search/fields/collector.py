@@ -22,7 +22,7 @@ from millstream_server.search.fields.tallying.pruning import (
     surplus_fields,
     values_per_field,
 )
-from millstream_server.search.fields.tallying.records import Records
+from millstream_server.search.fields.tallying.records import DecodedRecords
 from millstream_server.search.language.groups import label_for
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
@@ -63,7 +63,8 @@ class _Tally:
         if self.ids.count or not (self.values or is_constant(column)):
             if not column or self.ids.add(column):
                 return
-            self.values, self.ids = self.ids.counts(), PackedIds()
+            self.values = self.ids.counts()
+            self.ids = PackedIds()
         if is_constant(column):
             self.values[column[0]] += len(column)
         else:
@@ -134,10 +135,12 @@ class FieldCollector(BulkCollector):
     def _count_block(self) -> None:
         if not self._records:
             return
-        records = Records(
+        records = DecodedRecords(
             self._topic, self._records, self._lines, with_prefixes=self._with_prefixes
         )
-        self._records, self._lines, self._size_bytes = [], {}, 0
+        self._records = []
+        self._lines = {}
+        self._size_bytes = 0
         self._total_lines += len(records.rows)
         self._unnamed_lines += 0 if self._asked.fields else len(records.unnamed)
         for name, found in fields_in(records, self._asked.fields).items():
@@ -157,7 +160,8 @@ class FieldCollector(BulkCollector):
             counts = dict(zip(map(str, counts), counts.values(), strict=True))
         elif tally.types.keys() != {"string"}:
             counts = _regrouped(counts, map(as_text, counts))
-        if part := fold(self._asked.value_contains):
+        part = fold(self._asked.value_contains)
+        if part:
             counts = {text: count for text, count in counts.items() if part in fold(text)}
         if max(map(len, counts), default=0) > ABBREVIATION_LENGTH or not "".join(counts).isascii():
             counts = _regrouped(counts, map(label_for, counts))

@@ -57,7 +57,8 @@ class _Field:
         self.lines += scanned.lines
         self.types.update(scanned.types)
         self.is_duplicate &= scanned.is_duplicate
-        values, present = self.values, set()
+        values = self.values
+        present = set()
         for spelling, count in zip(scanned.spellings, scanned.counts, strict=True):
             key = identity(spelling)
             value = values.get(key) or values.setdefault(key, _Value())
@@ -67,7 +68,8 @@ class _Field:
             if len(spellings) > SPELLINGS_MAX:
                 del spellings[min(spellings, key=spellings.__getitem__)]
             present.add(value)
-        self.loss += (dropped := scanned.dropped_value_lines)
+        dropped = scanned.dropped_value_lines
+        self.loss += dropped
         for value in present if dropped else ():
             value.spared += dropped
         self.distinct_values = max(self.distinct_values, scanned.distinct_values, len(values))
@@ -115,7 +117,8 @@ class FieldTotals:
 
     def add(self, response: pb.SearchSpanResponse) -> Iterator[None]:
         """Merge the tallies of a scan, and yield between the steps."""
-        result, fields = response.fields, self._fields
+        result = response.fields
+        fields = self._fields
         if not result.total_lines:
             return
         self.total_lines += result.total_lines
@@ -159,9 +162,12 @@ class FieldTotals:
 
     def _write_values(self, summary: fields_pb.FieldSummary, field: _Field, bytes_max: int) -> int:
         """Add the most frequent values, and return their size."""
-        values, named, size_bytes = field.values, Field(summary.name), 0
+        values = field.values
+        named = Field(summary.name)
+        size_bytes = 0
         for key in heapq.nsmallest(self._asked.top, values, lambda key: (-values[key].count, key)):
-            value, name = values[key], summary.query_name
+            value = values[key]
+            name = summary.query_name
             entry = fields_pb.FieldValue(
                 value=value.label,
                 count=value.count,
@@ -178,7 +184,8 @@ class FieldTotals:
     def _prune_fields(self) -> None:
         fields = self._fields
         lines = {name: min(field.types.total(), self.total_lines) for name, field in fields.items()}
-        if surplus := surplus_fields(lines):
+        surplus = surplus_fields(lines)
+        if surplus:
             dropped = max(0, *(lines[name] - fields.pop(name).spared for name in surplus))
             self._loss += dropped
             for field in fields.values():

@@ -92,19 +92,19 @@ class ErasureQuery:
         return _holds(self._term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
 
     def decide(self, table: Table) -> Verdict:
-        """See ``Term``. Columns decide only conditions on fields, which have no reach."""
+        """Decide the conditions on fields by their columns. Such conditions have no reach."""
         return self._term.decide(table)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
-        """See ``Term``."""
+        """Yield the texts to highlight, which are those that a search would find."""
         return self._term.matched_texts(line)
 
     def required(self) -> Required:
-        """See ``Term``. Needles and the search index cover keys and all parts of headers."""
+        """Return the literals of a search. The prefilter and the index cover keys and headers."""
         return self._term.required()
 
     def conditions(self) -> Iterator[Condition]:
-        """See ``Term``."""
+        """Yield the conditions on fields."""
         return self._term.conditions()
 
 

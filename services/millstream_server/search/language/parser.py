@@ -141,7 +141,8 @@ class _Parser:
             raise QueryError(problem, _QUERY_LENGTH_MAX)
         if not self._text.strip():
             return None
-        self._hint(advice := foreign_syntax.hint_about_pasted_line(self._text))
+        advice = foreign_syntax.hint_about_pasted_line(self._text)
+        self._hint(advice)
         try:
             query = self._any_of(0)
             if self._next():
@@ -159,12 +160,14 @@ class _Parser:
         return keyword[1] if keyword else self._text[self._at : self._at + 1]
 
     def _take(self, pattern: re.Pattern[str]) -> re.Match[str] | None:
-        if found := pattern.match(self._text, self._at):
+        found = pattern.match(self._text, self._at)
+        if found:
             self._at = found.end()
         return found
 
     def _skip(self, token: str) -> bool:
-        if found := self._next() == token:
+        found = self._next() == token
+        if found:
             self._at += len(token)
         return found
 
@@ -185,11 +188,13 @@ class _Parser:
         return terms[0] if len(terms) == 1 else AllOf(terms)
 
     def _spelled_unary(self, depth: int) -> tuple[str, Term]:
-        start, term = self._at, self._unary(depth)
+        start = self._at
+        term = self._unary(depth)
         return self._text[start : self._at].strip(), term
 
     def _unary(self, depth: int) -> Term:
-        token, start = self._next(), self._at
+        token = self._next()
+        start = self._at
         if depth > _DEPTH_MAX:
             raise QueryError(f"a query is nested at most {_DEPTH_MAX} levels deep", start)
         if token in ("", ")", "AND", "OR"):
@@ -215,28 +220,38 @@ class _Parser:
 
     def _term(self) -> Term:
         start = self._at
-        if found := _OPERATOR.match(self._text, start):
+        found = _OPERATOR.match(self._text, start)
+        if found:
             raise QueryError(
                 f"a field name is missing before {found[1]}; to search for this text, quote it",
                 start,
             )
-        if problem := foreign_syntax.mistake_at(self._text, start):
+        problem = foreign_syntax.mistake_at(self._text, start)
+        if problem:
             raise QueryError(problem, start)
-        if found := _LIST.match(self._text, start):
+        found = _LIST.match(self._text, start)
+        if found:
             return self._list(found)
-        if pasted := self._json_at(self._text, start):
+        pasted = self._json_at(self._text, start)
+        if pasted:
             self._at = pasted.end
             text = self._text[start : pasted.end]
             phrases = [Words(form.split("*")) for form in (text, text.replace('"', ""))]
             return AnyOf([self._members(pasted), *phrases])
-        self._hint(habit := foreign_syntax.hint_at(self._text, start))
-        name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
+        habit = foreign_syntax.hint_at(self._text, start)
+        self._hint(habit)
+        if self._at_quote():
+            name = self._quoted()
+        else:
+            word = self._take(_NAME)
+            name = word[0] if word else ""
         if name and (found := self._take(_OPERATOR)):
             if name == "@pattern" and found[1] in ("=", "==", "===", "!="):
                 return self._template(Field(name), found[1])
             return self._condition(Field(name), found[1])
         self._at = start
-        is_quoted, pieces = self._at_quote(), self._pieces()
+        is_quoted = self._at_quote()
+        pieces = self._pieces()
         self._note_blank(pieces)
         if not is_quoted:
             is_between = self._terms > 1 and self._next() not in ("", ")")
@@ -261,7 +276,8 @@ class _Parser:
         return AllOf([HasMember(name, value) for name, value in pasted.values])
 
     def _list(self, found: re.Match[str]) -> Term:
-        field, terms = Field(found[1]), []
+        field = Field(found[1])
+        terms = []
         items = list(_ITEM.finditer(self._text, *found.span(2)))
         self._count_terms(len(items) - 1, found.start())
         for item in items:
@@ -301,7 +317,8 @@ class _Parser:
         from millstream_server.search.language.templates import HasTemplate
 
         self.has_exact_terms = True
-        start, term = self._at, self._condition(field, sign.removeprefix("!"))
+        start = self._at
+        term = self._condition(field, sign.removeprefix("!"))
         self._at = start
         term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
         return Not(term) if sign == "!=" else term
@@ -324,7 +341,8 @@ class _Parser:
         [value] = pieces
         if not is_quoted and _STATUS_CLASS.fullmatch(value):
             return InStatusClass(field, value[0])
-        if times_ns := instant_in(value):
+        times_ns = instant_in(value)
+        if times_ns:
             return EqualsTime(field, value, times_ns)
         if is_abbreviated(value):
             return EqualsAbbreviated(field, value)
@@ -338,7 +356,8 @@ class _Parser:
             raise QueryError(problem, start)
         if not field.is_level or number_in(value) is not None:
             return Compares(field, compare, value)
-        if (rank := rank_of(value)) is None:
+        rank = rank_of(value)
+        if rank is None:
             raise QueryError(
                 f"{value!r} is not a level; the levels are {foreign_syntax.LEVEL_NAMES}", start
             )
@@ -374,8 +393,11 @@ class _Parser:
     def _quoted(self, *, is_pattern: bool = False) -> str:
         """Read a quoted text. A backslash escapes only the quote and another backslash. A regular
         expression keeps its backslashes, because RE2 interprets them."""
-        text, start = self._text, self._at
-        quote, characters, at = text[start], [], start + 1
+        text = self._text
+        start = self._at
+        quote = text[start]
+        characters = []
+        at = start + 1
         while at < len(text) and text[at] != quote:
             if text[at] == "\\" and text[at + 1 : at + 2] in (quote, "\\"):
                 characters.append("\\" if is_pattern else "")
@@ -389,7 +411,9 @@ class _Parser:
         return "".join(characters)
 
     def _unquoted(self) -> str:
-        text, start, depth = self._text, self._at, 0
+        text = self._text
+        start = self._at
+        depth = 0
         while self._at < len(text) and not (character := text[self._at]).isspace():
             if text[self._at - 1 : self._at] != "\\" or self._at == start:
                 depth += (character == "(") - (character == ")")

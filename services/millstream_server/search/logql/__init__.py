@@ -1,1 +1,5 @@
-"""LogQL, the query language of Loki, translated into the plans of the search engine."""
+"""LogQL, the query language of Loki.
+
+``syntax`` parses a query. ``calls`` runs each selector as a search, whose workers compile its
+``pipeline`` as their filter. ``vectors`` evaluates the rest of a metric query on their series.
+"""

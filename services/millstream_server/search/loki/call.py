@@ -82,7 +82,8 @@ def _tenants_of(header: str) -> tuple[str, ...]:
 
 
 def _handler_of(route: str) -> _Handler:
-    if found := _LABEL_VALUES.fullmatch(route):
+    found = _LABEL_VALUES.fullmatch(route)
+    if found:
         return partial(_label_values, unquote(found[1]))
     if route not in _HANDLERS:
         advice = _ALTERNATIVES.get(route.partition("/")[0], _SERVED)
@@ -108,7 +109,9 @@ async def _query_range(context: QueryContext, parameters: Parameters) -> Parts:
 async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters) -> Parts:
     if parameters.duration_ns("interval", 0):
         raise LogQLError("interval: this parameter is not supported; remove it")
-    times, limit, categorized = parameters.times_ns(), parameters.limit(), parameters.categorized
+    times = parameters.times_ns()
+    limit = parameters.limit()
+    categorized = parameters.categorized
     warnings = await check_queries(context, query)
     lines = await query_lines(
         context, query, times.start, times.stop, limit=limit, backward=parameters.is_backward()
@@ -119,7 +122,8 @@ async def _lines(context: QueryContext, query: LogQuery, parameters: Parameters)
 
 
 async def _query(context: QueryContext, parameters: Parameters) -> Parts:
-    query, time_ns = parameters.query(), parameters.time_ns("time", parameters.now_ns)
+    query = parameters.query()
+    time_ns = parameters.time_ns("time", parameters.now_ns)
     if isinstance(query, LogQuery):
         raise LogQLError("a log query cannot be an instant query: use a range query (query_range)")
     warnings = await check_queries(context, query)
@@ -130,13 +134,15 @@ async def _query(context: QueryContext, parameters: Parameters) -> Parts:
 
 
 async def _labels(context: QueryContext, parameters: Parameters) -> Parts:
-    selector, times = parameters.selectors("query")[0], parameters.times_ns(_LIST_LENGTH_NS)
+    selector = parameters.selectors("query")[0]
+    times = parameters.times_ns(_LIST_LENGTH_NS)
     warnings = await check_queries(context, selector)
     return _list(warnings, *await lists.label_names(context, selector, times))
 
 
 async def _label_values(name: str, context: QueryContext, parameters: Parameters) -> Parts:
-    selector, times = parameters.selectors("query")[0], parameters.times_ns(_LIST_LENGTH_NS)
+    selector = parameters.selectors("query")[0]
+    times = parameters.times_ns(_LIST_LENGTH_NS)
     warnings = await check_queries(context, selector)
     return _list(warnings, *await lists.label_values(context, name, selector, times))
 

@@ -53,7 +53,8 @@ class Parameters:
         return parse_log_query(self._query_text())
 
     def _query_text(self) -> str:
-        if not (text := self.text("query")):
+        text = self.text("query")
+        if not text:
             raise LogQLError('query: the parameter is missing; an example is {topic="logs"}')
         return text
 
@@ -64,7 +65,8 @@ class Parameters:
 
     def limit(self) -> int:
         """Return the largest number of lines to return."""
-        if not (text := self.text("limit")):
+        text = self.text("limit")
+        if not text:
             return _DEFAULT_LIMIT
         if not (_INTEGER.fullmatch(text) and 0 < int(text) <= _LIMIT_MAX):
             raise self._invalid("limit", f"an integer from 1 to {_LIMIT_MAX:,}")
@@ -79,7 +81,8 @@ class Parameters:
 
     def time_ns(self, name: str, default: int) -> int:
         """Return a Unix time. A number with up to ten digits is in seconds."""
-        if not (text := self.text(name)):
+        text = self.text(name)
+        if not text:
             return default
         time_ns = _parse_time_ns(text)
         if time_ns is None or not 0 <= time_ns < 2**63:
@@ -96,7 +99,8 @@ class Parameters:
 
     def duration_ns(self, name: str, default: int) -> int:
         """Return a duration. A number without a unit is in seconds."""
-        if not (text := self.text(name)):
+        text = self.text(name)
+        if not text:
             return default
         duration_ns = parse_duration_ns(f"{text}s" if _SECONDS.fullmatch(text) else text)
         if duration_ns is None or duration_ns < 0:
@@ -132,7 +136,8 @@ class Parameters:
 
 
 def _parse_time_ns(text: str) -> int | None:
-    if found := _SECONDS.fullmatch(text):
+    found = _SECONDS.fullmatch(text)
+    if found:
         seconds = int(found[1])
     elif found := _RFC_3339.fullmatch(text.upper()):
         # A plus sign that the client did not escape arrives as a space.

@@ -47,7 +47,8 @@ async def tail_messages(
     Loki's ``delay_for`` waits for late lines. It is not needed here, because new lines are found by
     their offsets.
     """
-    query, categorized = parameters.log_query(), parameters.categorized
+    query = parameters.log_query()
+    categorized = parameters.categorized
     start_ns = parameters.time_ns("start", parameters.now_ns - HOUR_NS)
     warnings = await check_queries(context, query)
     async with aclosing(follow_lines(context, query, start_ns, limit=parameters.limit())) as steps:
@@ -89,7 +90,8 @@ class _Tail:
     async def send(self, message: bytes) -> None:
         if not self._socket.accepted:
             self._socket.accept()
-        if text := QueryLokiResponse.FromString(message).json.decode():
+        text = QueryLokiResponse.FromString(message).json.decode()
+        if text:
             await self._socket.send(text)
 
     def end(self, status: Status) -> None:

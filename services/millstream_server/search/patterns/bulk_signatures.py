@@ -56,7 +56,8 @@ class BulkSignatures:
                 line = Line("", *records[group[0]][2:])
                 known[key] = signature_of(line) if has_plain_message(line) else None
                 self._known_bytes += _ENTRY_BYTES + len(line.text)
-            if signature := known[key]:
+            signature = known[key]
+            if signature:
                 yield signature, group
             else:
                 left += group

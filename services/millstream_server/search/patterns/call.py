@@ -42,7 +42,8 @@ async def list_patterns(
         responded_ms = context.clock.monotonic_ms()
         for _ in listing.finish():
             await asyncio.sleep(0)
-            if (now_ms := context.clock.monotonic_ms()) - responded_ms >= _PROGRESS_MS:
+            now_ms = context.clock.monotonic_ms()
+            if now_ms - responded_ms >= _PROGRESS_MS:
                 responded_ms = now_ms
                 yield pb.ListPatternsResponse(progress=progress)
         for result in listing.responses(progress):

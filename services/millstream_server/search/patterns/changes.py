@@ -7,7 +7,7 @@ from millstream_server.logs.patterns.clustering import Steps, clusters_of
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.vocabulary import VARIANTS_MIN
-from millstream_server.search.patterns.tally import Tally
+from millstream_server.search.patterns.tally import SignatureTally
 
 _RISE_MIN = 3
 _RISEN_LINES_MIN = 5
@@ -17,7 +17,7 @@ _DEVIATIONS_MIN = 4
 _QUIET_PERIODS_MAX = 4
 
 
-def rise_of(tally: Tally, logged_ms: range, new_since_ms: int) -> float:
+def rise_of(tally: SignatureTally, logged_ms: range, new_since_ms: int) -> float:
     """Return the factor by which the rate of a pattern with earlier lines has risen, or zero if it
     has not risen sharply. ``logged_ms`` is the time in which the topics have any lines."""
     recent = tally.recent_count
@@ -33,10 +33,13 @@ def rise_of(tally: Tally, logged_ms: range, new_since_ms: int) -> float:
 
 
 def with_new_apart(
-    cluster: list[Signature], tallies: Mapping[Signature, Tally], folds: Container[Signature]
+    cluster: list[Signature],
+    tallies: Mapping[Signature, SignatureTally],
+    folds: Container[Signature],
 ) -> Steps[list[list[Signature]]]:
     """Separate the new messages of a cluster, unless the earlier lines already varied like that."""
-    known, nameless = set(), {}
+    known = set()
+    nameless = {}
     for member in cluster if cluster[1:] else ():
         nameless[member] = without_names(member)
         if tallies[member].recent_count < tallies[member].count:

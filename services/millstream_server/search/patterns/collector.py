@@ -63,7 +63,8 @@ class SignatureCollector(BulkCollector):
         asked = self._request.signatures
         for signature, times_ms in self._times_ms.items():
             times_ms.sort()
-            first_ms, last_ms = times_ms[0], times_ms[-1]
+            first_ms = times_ms[0]
+            last_ms = times_ms[-1]
             interval_ms = interval_for(first_ms, last_ms, asked.interval_ms)
             buckets = range(first_ms // interval_ms, last_ms // interval_ms + 2)
             borders = [bisect_left(times_ms, bucket * interval_ms) for bucket in buckets]
@@ -80,12 +81,15 @@ class SignatureCollector(BulkCollector):
                 count.recent_count = len(times_ms) - bisect_left(times_ms, asked.new_since_ms)
 
     def _count_block(self) -> None:
-        hits, latest = sorted(self._block), self._latest
-        self._block, self._block_bytes = [], 0
+        hits = sorted(self._block)
+        latest = self._latest
+        self._block = []
+        self._block_bytes = 0
         times_ms, *_, records = zip(*hits, strict=True)
         for signature, rows in _BULK.groups(records):
             self._times_ms[signature] += map(times_ms.__getitem__, rows)
-            if (hit := hits[rows[-1]]) > latest.get(signature, ()):
+            hit = hits[rows[-1]]
+            if hit > latest.get(signature, ()):
                 latest[signature] = hit
         example_bytes = _value_bytes(latest.values())
         self.is_full = len(latest) >= _SIGNATURES_MAX or example_bytes >= _EXAMPLE_BYTES_MAX

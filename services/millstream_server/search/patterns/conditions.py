@@ -15,7 +15,7 @@ _TERMS_MAX = 40
 _LENGTH_MAX = 3000
 
 
-class Group(NamedTuple):
+class PatternGroup(NamedTuple):
     """The entries of a pattern, and the condition that no other entry meets."""
 
     members: list[Signature]
@@ -26,7 +26,8 @@ class Group(NamedTuple):
 def query_prefix(query: str) -> str:
     """Return a valid query in a form to which a condition can be appended. Raises ServiceError
     INVALID_REQUEST if the result could exceed the limits for a query."""
-    if not (query := query.strip()):
+    query = query.strip()
+    if not query:
         return ""
     prefix = f"{query} " if required_terms(query) else f"({query}) "
     try:
@@ -40,9 +41,10 @@ def query_prefix(query: str) -> str:
     return prefix
 
 
-def groups_of(clusters: list[list[Signature]], folds: set[Signature]) -> Steps[list[Group]]:
+def groups_of(clusters: list[list[Signature]], folds: set[Signature]) -> Steps[list[PatternGroup]]:
     """Give each cluster its condition. A cluster whose condition would be too long is divided."""
-    families, groups = defaultdict(list), []
+    families = defaultdict(list)
+    groups = []
     for cluster in clusters:
         first = cluster[0]
         families[first.text if first.is_exception else Phrase.of(first.text).gaps].append(cluster)
@@ -62,7 +64,7 @@ class _Family:
         self._templates: dict[Signature, Phrase] = {}
         self._with_word: dict[str, list[Signature]] = defaultdict(list)
 
-    def groups(self, clusters: list[list[Signature]]) -> Steps[list[Group]]:
+    def groups(self, clusters: list[list[Signature]]) -> Steps[list[PatternGroup]]:
         shared: dict[str, str] = {}
         for cluster in clusters:
             template = yield from template_of(cluster)
@@ -77,14 +79,17 @@ class _Family:
                     self._folds.append(member)
                 yield
         # A condition on levels would cause a warning in topics that have none.
-        has_levels, groups = any(cluster[0].level for cluster in clusters), []
+        has_levels = any(cluster[0].level for cluster in clusters)
+        groups = []
         for cluster in clusters:
             level = f"{level_condition(cluster[0].level)} " if has_levels else ""
             if cluster[1:] and (terms := (yield from self._terms(cluster))):
-                groups.append(Group(cluster, self._templates[cluster[0]].text, level + terms))
+                groups.append(
+                    PatternGroup(cluster, self._templates[cluster[0]].text, level + terms)
+                )
                 continue
             for member in cluster:
-                groups.append(Group([member], member.text, level + self._term(member)))
+                groups.append(PatternGroup([member], member.text, level + self._term(member)))
                 yield
         return groups
 
@@ -94,8 +99,10 @@ class _Family:
     def _terms(self, cluster: list[Signature]) -> Steps[str]:
         """Return the template with exclusions, or the list of members, whichever is shorter.
         Returns an empty text if both are too long."""
-        forms, template = [], self._templates[cluster[0]]
-        if len(exclusions := (yield from self._exclusions(cluster))) < _TERMS_MAX:
+        forms = []
+        template = self._templates[cluster[0]]
+        exclusions = yield from self._exclusions(cluster)
+        if len(exclusions) < _TERMS_MAX:
             wanted = template_condition(template.text, is_exact=False)
             forms.append(" NOT ".join([wanted, *sorted(exclusions)]))
         if len(cluster) <= _TERMS_MAX:
@@ -103,7 +110,8 @@ class _Family:
         return min((form for form in forms if len(form) <= _LENGTH_MAX), key=len, default="")
 
     def _exclusions(self, cluster: list[Signature]) -> Steps[set[str]]:
-        template, exclusions = self._templates[cluster[0]], set[str]()
+        template = self._templates[cluster[0]]
+        exclusions = set[str]()
         is_disjoint: dict[Phrase, bool] = {}
         for entry in self._candidates(template):
             yield

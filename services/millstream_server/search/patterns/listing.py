@@ -16,9 +16,9 @@ from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.search.patterns.changes import rise_of, with_new_apart
-from millstream_server.search.patterns.conditions import Group, groups_of, query_prefix
+from millstream_server.search.patterns.conditions import PatternGroup, groups_of, query_prefix
 from millstream_server.search.patterns.table import SignatureTable
-from millstream_server.search.patterns.tally import Tally
+from millstream_server.search.patterns.tally import SignatureTally
 from millstream_server.search.request import check_query, starting_position, time_ms_in
 
 _LIMIT_DEFAULT = 1000
@@ -28,8 +28,8 @@ _STEPS_PER_PAUSE = 50
 
 
 class _Pattern(NamedTuple):
-    group: Group
-    tally: Tally
+    group: PatternGroup
+    tally: SignatureTally
     lines: int
     is_error: bool
     change: "pb.PatternChange.ValueType"
@@ -82,7 +82,8 @@ class PatternListing:
 
     def note_lines_at(self, *times_ms: int) -> None:
         """Record that the topics have lines at these times, which need not match the query."""
-        if times_ms := (*times_ms, *self._logged_ms):
+        times_ms = (*times_ms, *self._logged_ms)
+        if times_ms:
             self._logged_ms = min(times_ms), max(times_ms)
 
     def finish(self) -> Iterator[None]:
@@ -93,7 +94,8 @@ class PatternListing:
         """Yield the finished result. Its warnings are added to ``progress``."""
         patterns = self._chosen()
         times_ms = [*self._asked_times(progress), *self._logged_ms] or [self._now_ms]
-        first_ms, last_ms = min(times_ms), max(times_ms)
+        first_ms = min(times_ms)
+        last_ms = max(times_ms)
         interval_ms = interval_for(first_ms, last_ms)
         summary = pb.PatternSummary(
             lines=self._lines,
@@ -122,19 +124,22 @@ class PatternListing:
 
     def _add(self, response: SearchSpanResponse) -> Steps[None]:
         for count in response.signatures.counts:
-            tally = Tally.from_proto(count)
+            tally = SignatureTally.from_proto(count)
             self._lines += tally.count
             self.note_lines_at(tally.first_ms, tally.last_ms)
             yield from self._table.add(Signature(count.level, count.text), tally)
 
     def _finish(self) -> Steps[None]:
-        table, new_ms = self._table, self._new_since_ms
-        folds, clusters = table.folds(), []
+        table = self._table
+        new_ms = self._new_since_ms
+        folds = table.folds()
+        clusters = []
         for cluster in (yield from clusters_of(table.tallies)):
             clusters += yield from with_new_apart(cluster, table.tallies, folds)
         for group in (yield from groups_of(clusters, folds)):
             tally = yield from table.total(group.members)
-            change, rise = pb.PATTERN_CHANGE_UNSPECIFIED, 0.0
+            change = pb.PATTERN_CHANGE_UNSPECIFIED
+            rise = 0.0
             if tally.recent_count == tally.count:
                 change = pb.PATTERN_CHANGE_NEW
             elif new_ms is not None:
@@ -174,7 +179,8 @@ class PatternListing:
             yield "No pattern can be new, because new_since is in the future."
 
     def _message(self, pattern: _Pattern, trend: list[int]) -> pb.LogPattern:
-        group, tally = pattern.group, pattern.tally
+        group = pattern.group
+        tally = pattern.tally
         topic, partition, offset, text, service = tally.example
         return pb.LogPattern(
             template=group.template,

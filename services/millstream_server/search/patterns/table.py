@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from millstream_server.logs.patterns.clustering import Steps, clusters_of, template_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.patterns.words import Phrase, Words
-from millstream_server.search.patterns.tally import Tally
+from millstream_server.search.patterns.tally import SignatureTally
 
 _ENTRY_BYTES = 1200
 # Clustering divides each text into words, which take several times its size.
@@ -29,14 +29,14 @@ class SignatureTable:
         self._drops = 0
         # The folds by level and punctuation. No text matches two of them.
         self._folds: dict[tuple[str, Words], dict[Signature, Phrase]] = {}
-        self.tallies: dict[Signature, Tally] = {}
+        self.tallies: dict[Signature, SignatureTally] = {}
         self.dropped_lines = 0
 
     def folds(self) -> set[Signature]:
         """Return the entries whose texts are templates."""
         return {fold for family in self._folds.values() for fold in family}
 
-    def add(self, signature: Signature, tally: Tally) -> Steps[None]:
+    def add(self, signature: Signature, tally: SignatureTally) -> Steps[None]:
         """Add the lines of a signature."""
         self._put(signature, tally)
         yield
@@ -49,7 +49,7 @@ class SignatureTable:
             self._drops += 1
             yield from self._drop()
 
-    def total(self, signatures: Iterable[Signature]) -> Steps[Tally]:
+    def total(self, signatures: Iterable[Signature]) -> Steps[SignatureTally]:
         """Add up at least one entry."""
         total, *others = map(self.tallies.__getitem__, signatures)
         for tally in others:
@@ -57,7 +57,7 @@ class SignatureTable:
             yield
         return total
 
-    def _put(self, signature: Signature, tally: Tally) -> None:
+    def _put(self, signature: Signature, tally: SignatureTally) -> None:
         if self._folds and signature not in self.tallies and not signature.is_exception:
             phrase = Phrase.of(signature.text)
             folds = self._folds.get((signature.level, phrase.gaps), {})
@@ -68,7 +68,7 @@ class SignatureTable:
             self.tallies[signature] = tally
             self._size_bytes += _size_bytes(signature)
 
-    def _pop(self, signature: Signature) -> Tally:
+    def _pop(self, signature: Signature) -> SignatureTally:
         self._size_bytes -= _size_bytes(signature)
         return self.tallies.pop(signature)
 
@@ -77,7 +77,8 @@ class SignatureTable:
         for cluster in sorted(clusters, key=len, reverse=True):
             if len(cluster) < _FOLDED_MIN:
                 break
-            level, template = cluster[0].level, (yield from template_of(cluster))
+            level = cluster[0].level
+            template = yield from template_of(cluster)
             folds = self._folds.get((level, template.gaps), {})
             kept = {fold: other for fold, other in folds.items() if not template.covers(other)}
             if len(kept) < _FOLDS_PER_FAMILY_MAX and not any(map(template.overlaps, kept.values())):
@@ -90,7 +91,8 @@ class SignatureTable:
     def _by_worth(self) -> Steps[list[Signature]]:
         """Sort the entries, the most dispensable first. Errors and frequent entries are worth most.
         Among errors, a flood displaces only its own *kind*: the same service and first word."""
-        counts, kinds = {}, {}
+        counts = {}
+        kinds = {}
         for signature, tally in self.tallies.items():
             counts[signature] = tally.count
             source = signature.level, signature.is_exception, tally.example[-1]
@@ -101,7 +103,8 @@ class SignatureTable:
         usual_max = sorted(counts.values())[len(counts) * 9 // 10]
         worth = {}
         for signature, kind in kinds.items():
-            count, crowd = counts[signature], kind_sizes[kind] * source_sizes[kind[0]]
+            count = counts[signature]
+            crowd = kind_sizes[kind] * source_sizes[kind[0]]
             share = (1 if signature.is_error else count) / crowd
             first_ms = self.tallies[signature].first_ms
             worth[signature] = count > usual_max, signature.is_error, share, first_ms

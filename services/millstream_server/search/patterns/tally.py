@@ -8,7 +8,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.patterns.trends import interval_for
 
 
-class Tally(Struct, frozen=True, gc=False):
+class SignatureTally(Struct, frozen=True, gc=False):
     """A ``SignatureCount`` that does not keep its whole response in memory."""
 
     first_ms: int
@@ -20,7 +20,7 @@ class Tally(Struct, frozen=True, gc=False):
     example: tuple[str, int, int, str, str]
 
     @classmethod
-    def from_proto(cls, count: pb.SignatureCount) -> "Tally":
+    def from_proto(cls, count: pb.SignatureCount) -> "SignatureTally":
         """Convert the result of a scan."""
         line = count.example
         example = line.topic, line.partition, line.offset, line.text, line.service
@@ -40,10 +40,10 @@ class Tally(Struct, frozen=True, gc=False):
             counts[bucket * self.interval_ms // interval_ms - start] += count
         return counts
 
-    def __add__(self, other: "Tally") -> "Tally":
+    def __add__(self, other: "SignatureTally") -> "SignatureTally":
         first_ms = min(self.first_ms, other.first_ms)
         last_ms, example = max((self.last_ms, self.example), (other.last_ms, other.example))
         shortest_ms = max(self.interval_ms, other.interval_ms)
         times_ms = first_ms, last_ms, interval_for(first_ms, last_ms, shortest_ms)
         counts = list(map(int.__add__, self.trend(*times_ms), other.trend(*times_ms)))
-        return Tally(*times_ms, counts, self.recent_count + other.recent_count, example)
+        return SignatureTally(*times_ms, counts, self.recent_count + other.recent_count, example)

@@ -31,7 +31,8 @@ class _DecodedBlock(ColumnBlock):
     def candidates(self, wanted: Mask, prefilter: Prefilter | None) -> Iterator[tuple[int, Fields]]:
         if prefilter is not None:
             data, ends = self._joined
-            if (positions := prefilter.positions_in(data)) is not None:
+            positions = prefilter.positions_in(data)
+            if positions is not None:
                 has_needle = np.zeros(len(wanted), bool)
                 has_needle[ends.searchsorted(positions, "right")] = True
                 wanted = wanted & has_needle

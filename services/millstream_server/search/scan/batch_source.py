@@ -51,7 +51,8 @@ class BatchSource:
 
     def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
         """Yield the batches that are compressed, or in which needles occur."""
-        header, decode = self._frames.header, self._decode
+        header = self._frames.header
+        decode = self._decode
         for group in self._frames.groups(_GROUP_BYTES)[:: -1 if selection.backwards else 1]:
             self._frames.verify(group)
             for index, positions in self._batches(group, selection):
@@ -71,9 +72,11 @@ class BatchSource:
     ) -> int | None:
         """Return the first timestamp of some batches. Their headers have only upper bounds, so a
         lower bound needs the records."""
-        first, times_ms = max if backwards else min, []
+        first = max if backwards else min
+        times_ms = []
         for index in indexes:
-            header, records = self._frames.header(index), None
+            header = self._frames.header(index)
+            records = None
             if self._current is not None and self._current[0] == index:
                 records = self._current[1]
             elif is_late():
@@ -89,7 +92,8 @@ class BatchSource:
                 if records is None:
                     payload = uncompressed(self._frames.batch(index), header)
                     records = batch_records(memoryview(payload), header)
-                if deltas_ms := records.time_deltas_ms(offsets):
+                deltas_ms = records.time_deltas_ms(offsets)
+                if deltas_ms:
                     times_ms.append(min(newest_ms, header.base_timestamp_ms + first(deltas_ms)))
             except ValueError:  # The scan of this batch will report the error.
                 return None
@@ -104,8 +108,10 @@ class BatchSource:
     ) -> Iterable[tuple[int, list[int] | None]]:
         """Return the batches of a group that may have hits. For an uncompressed batch, also return
         the positions of needles in the chunk, unless any of its records may match."""
-        frames, compressed = self._frames, self._compressed
-        start, end = frames.starts[group[0]], frames.ends[group[-1]]
+        frames = self._frames
+        compressed = self._compressed
+        start = frames.starts[group[0]]
+        end = frames.ends[group[-1]]
         positions = None
         if not compressed.issuperset(group):
             positions = compiled(selection.filter).prefilter.positions_in(frames.view[start:end])
@@ -150,9 +156,12 @@ def _placed(
     records: Iterator[Fields], header: BatchHeader, offsets: range, by_append: bool
 ) -> Iterator[Candidate]:
     """Resolve the deltas of a batch's records. No record sorts after the header's timestamp."""
-    base_offset, base_ms, epoch = header.base_offset, header.base_timestamp_ms, header.leader_epoch
+    base_offset = header.base_offset
+    base_ms = header.base_timestamp_ms
+    epoch = header.leader_epoch
     newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
     for fields in records:
-        if (offset := base_offset + fields[1]) in offsets:
+        offset = base_offset + fields[1]
+        if offset in offsets:
             time_ms = newest_ms if by_append else base_ms + fields[0]
             yield time_ms if time_ms < newest_ms else newest_ms, time_ms, offset, epoch, fields

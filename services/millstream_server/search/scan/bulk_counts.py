@@ -2,7 +2,8 @@
 
 ``BulkCounts`` stands between a source and a scan. It reads a *window* of candidates ahead, and
 passes on only those that the scan must parse. It counts the others once the scan is beyond them, so
-the scan can still stop at any record.
+the scan can still stop at any record. In a count by level, for example, the scan parses only the
+lines of a window that are not plain JSON, and its last line.
 """
 
 from bisect import bisect_left
@@ -63,7 +64,8 @@ class BulkCounts:
     def _read_ahead(self, decode: Decode, candidates: list[Candidate]) -> Decode | None:
         """Append the candidates of a block, or else return a decoder for the scan."""
         try:
-            if (block := decode()) is None:
+            block = decode()
+            if block is None:
                 return None
             if block.record_count > _WINDOW_LINES or block.count_others:
                 return partial(block._replace, candidates=self._own_windows(block.candidates))

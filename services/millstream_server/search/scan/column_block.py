@@ -55,14 +55,16 @@ class ColumnBlock(ABC):
 
     def irregular(self, field: str) -> Mask:
         """Return the rows whose lines must be parsed for a field."""
-        if (rows := self._irregular.get(field)) is None:
+        rows = self._irregular.get(field)
+        if rows is None:
             rows = self._irregular[field] = self.table.cells(field).irregular()
         return rows
 
     def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
         """Return the rows with an accepted cell."""
         cells = self.table.cells(field)
-        if (readings := self._readings.get(field)) is None:
+        readings = self._readings.get(field)
+        if readings is None:
             readings = [None if cell is IRREGULAR else as_readings(cell) for cell in cells.distinct]
             self._readings[field] = readings
         is_accepted = [cell is not None and accepts(cell) for cell in readings]
@@ -75,12 +77,14 @@ class ColumnBlock(ABC):
 
     def line(self, row: int, fields: Fields) -> Line:
         """Return the line of a candidate."""
-        if (line := self._lines.get(row)) is None:
+        line = self._lines.get(row)
+        if line is None:
             line = self._lines[row] = Line(self._topic, *fields[2:])
         return line
 
     def signature(self, row: int, line: Line) -> Signature:
         """Return the signature of a row's line."""
-        if (signature := self._signatures.get(row)) is None:
+        signature = self._signatures.get(row)
+        if signature is None:
             signature = self._signatures[row] = signature_of(line)
         return signature

@@ -39,12 +39,18 @@ class Frames:
             raise CorruptBatchError(f"batch {len(self.ends)} of the chunk: {error}") from None
 
     def _walk(self) -> None:
-        data, starts, ends, checksum = self.data, self.starts, self.ends, google_crc32c.value
-        size, end = len(data), 0
+        data = self.data
+        starts = self.starts
+        ends = self.ends
+        checksum = google_crc32c.value
+        size = len(data)
+        end = 0
         while end < size:
-            low, high = data[end + 1], data[end + 2]
+            low = data[end + 1]
+            high = data[end + 2]
             if low >= 0x80 > high:
-                length, start = low - 0x80 + high * 0x80, end + 3
+                length = low - 0x80 + high * 0x80
+                start = end + 3
             else:
                 length, start = decode_varint(data, end + 1, size)
             end = start + length
@@ -82,7 +88,9 @@ class Frames:
 
     def groups(self, size_bytes: int) -> list[range]:
         """Divide the indexes into ranges whose batches have about this size."""
-        ends, groups, first = self.ends, [], 0
+        ends = self.ends
+        groups = []
+        first = 0
         while first < len(ends):
             last = bisect_left(ends, self.starts[first] + size_bytes, hi=len(ends) - 1)
             groups.append(range(first, last + 1))

@@ -44,7 +44,8 @@ def searched_times(request: pb.SearchSpanRequest) -> range:
 
 def unreturned_times(request: pb.SearchSpanRequest) -> range:
     """Return the part of a search's time range from which it may still return hits."""
-    times_ms, after_ms = searched_times(request), request.after.timestamp_ms
+    times_ms = searched_times(request)
+    after_ms = request.after.timestamp_ms
     if not request.HasField("after"):
         return times_ms
     if request.newest_first:

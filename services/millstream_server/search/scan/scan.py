@@ -135,7 +135,8 @@ class _LineScan:
         for index, decode in blocks:
             stop = None
             try:
-                if (block := decode()) is not None:
+                block = decode()
+                if block is not None:
                     stop = self._scan_block(block)
                     self._count_others(block, stop)
             except ValueError as error:

@@ -100,5 +100,6 @@ class RecordSource(Protocol):
 def candidates_in(blocks: Iterable[tuple[int, Decode]]) -> Iterator[Candidate]:
     """Yield the candidates of some blocks. Raises ValueError."""
     for _, decode in blocks:
-        if (block := decode()) is not None:
+        block = decode()
+        if block is not None:
             yield from block.candidates

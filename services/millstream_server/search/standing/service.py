@@ -10,8 +10,8 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.search.context import SearchContext
 from millstream_server.search.position import PartitionRange
-from millstream_server.search.standing.reading.calls import Calls
-from millstream_server.search.standing.reading.progress import Progress
+from millstream_server.search.standing.reading.calls import StandingCalls
+from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.series import Series
 from millstream_server.search.standing.windows.model import LineRef, StandingQuery
 
@@ -24,10 +24,10 @@ class StandingQueries:
     its error, and the object must be replaced."""
 
     def __init__(self, context: SearchContext) -> None:
-        self._progress = Progress(context.log_topics, is_live=True)
+        self._progress = StandingProgress(context.log_topics, is_live=True)
         # Queries of different owners share scans, so the node makes the calls for itself.
         node = Caller(ANONYMOUS, "", context.routing.node_id)
-        self._calls = Calls(context, self._progress, node)
+        self._calls = StandingCalls(context, self._progress, node)
         self._owners: dict[str, tuple[str, str]] = {}
 
     def put(self, name: str, query: StandingQuery, caller: Caller) -> Series:
@@ -110,10 +110,10 @@ async def past_series(
 ) -> Series:
     """Return the series for the windows with these ends. Like a search, it uses the search workers
     and the caller's quota, and waits for a failover."""
-    progress = Progress(context.log_topics, is_live=False)
+    progress = StandingProgress(context.log_topics, is_live=False)
     series = progress.put("", query, caller.access)
     progress.begin_round(last_end_ms, first_end_ms)
-    calls = Calls(context, progress, caller)
+    calls = StandingCalls(context, progress, caller)
     try:
         await calls.settled("", context.failover_ms)
     finally:

@@ -10,7 +10,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, CorruptBatchError, build_batch, parse_header
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.merge import Merge, Page
+from millstream_server.search.merge import HitMerge, HitPage
 from millstream_server.search.position import PartitionRange
 from millstream_server.search.scan import batch_source, needles
 from millstream_server.search.scan.batch_source import BatchSource
@@ -91,7 +91,7 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
         # Each new merge continues from the ranges, as a search does from its cursor.
         memory_bytes = random.choice((1, 1500, 1 << 20))
         merge, scanning = (
-            Merge(unfinished, newest_first=newest_first, memory_bytes=memory_bytes),
+            HitMerge(unfinished, newest_first=newest_first, memory_bytes=memory_bytes),
             [],
         )
         limit = len(hits) + random.choice((7, 999))
@@ -113,7 +113,7 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
                 scanning.append((chunk, response))
             if scanning:
                 merge.scanned(*scanning.pop(random.randrange(len(scanning))))
-            merge.take(page := Page(random.randint(1, 5), random.choice((1, 1 << 20))))
+            merge.take(page := HitPage(random.randint(1, 5), random.choice((1, 1 << 20))))
             hits += page.hits
             merge.note_progress()
     expected = [

@@ -13,7 +13,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.search.memory import MergeMemory
-from millstream_server.search.position import PartitionRange, Position
+from millstream_server.search.position import PartitionRange, SearchPosition
 from millstream_server.search.scan.batch_source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.search import Search
@@ -74,7 +74,7 @@ def responses_of(leaders, memory_bytes, **fields):
             image=SimpleNamespace(topics={b"id": None}, metadata_version=LATEST_VERSION)
         ),
     )
-    position = Position(None, None, 0)
+    position = SearchPosition(None, None, 0)
     numbers = range(len(leaders.partitions))
     position.ranges = [PartitionRange("logs", b"id", number) for number in numbers]
     request, memory = search_pb.SearchRequest(**fields), MergeMemory(memory_bytes)

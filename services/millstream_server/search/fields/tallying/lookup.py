@@ -26,7 +26,7 @@ from millstream_server.logs.line.levels import (
     usual_name,
 )
 from millstream_server.search.fields.tallying.members import Member, is_constant
-from millstream_server.search.fields.tallying.records import HEADERS, Records
+from millstream_server.search.fields.tallying.records import HEADERS, DecodedRecords
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.values import digest
 
@@ -36,10 +36,10 @@ _TYPES = {str: "string", int: "number", Number: "number", bool: "boolean", NoneT
 _field = lru_cache(maxsize=1024)(Field)
 
 
-class Found:
+class FoundField:
     """The values of one field in some records."""
 
-    def __init__(self, records: Records, name: str) -> None:
+    def __init__(self, records: DecodedRecords, name: str) -> None:
         self._records = records
         self._field = field = _field(name)
         # The combined values, and the row of each.
@@ -103,7 +103,8 @@ class Found:
 
     def _special_rows(self, members: list[Member]) -> set[int]:
         """Return the rows whose values do not follow from their members."""
-        records, name = self._records, self._field.name
+        records = self._records
+        name = self._field.name
         rows: set[int] = set()
         for member in members:
             if member.within or member.part.is_uncertain or member.name == STACK_KEY != name:
@@ -149,7 +150,8 @@ class Found:
 
     def _ask(self, rows: list[int]) -> None:
         """Add the parser's result for the first of some rows to all of them."""
-        field, line = self._field, self._records.line(rows[0])
+        field = self._field
+        line = self._records.line(rows[0])
         self._has_asked = True
         if field.is_level and (rank := line_rank(line, field)[0]) is not None:
             self._add(rows, [LEVELS[rank][0].upper()], exists=True)
@@ -173,7 +175,8 @@ class Found:
         left = set(zip(self._rows, self._values, strict=True))
         for member in sorted(members, key=_type_precedence):
             texts = member.values if member.kind is str else map(as_text, member.values)
-            if shown := left.intersection(zip(member.rows, texts, strict=True)):
+            shown = left.intersection(zip(member.rows, texts, strict=True))
+            if shown:
                 left -= shown
                 self._count_types(member, [text for _, text in shown])
         self._infer_types([text for _, text in left])
@@ -224,9 +227,9 @@ def _type_precedence(member: Member) -> tuple[bool, str, bool]:
     return not member.part.has_types, _TYPES[member.kind], member.within is list
 
 
-def fields_in(records: Records, names: Sequence[str]) -> dict[str, Found]:
+def fields_in(records: DecodedRecords, names: Sequence[str]) -> dict[str, FoundField]:
     """Return the named fields, or else all fields, if any record has them."""
-    found = {name: Found(records, name) for name in names or {*ALIASES, *records.members}}
+    found = {name: FoundField(records, name) for name in names or {*ALIASES, *records.members}}
     for name, members in () if names else records.members.items():
         own = [member for member in members if not member.is_duplicate]
         standard = found.get(_STANDARD_NAMES.get(name, ""))

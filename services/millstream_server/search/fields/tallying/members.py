@@ -95,7 +95,9 @@ def is_constant(column: Sequence[Any]) -> bool:
 
 
 def _in_objects(outer: Member) -> Iterator[Member]:
-    part, path, within = outer.part, outer.path, outer.within
+    part = outer.part
+    path = outer.path
+    within = outer.within
     is_root = not path or (len(path) == 1 and path[0] in NESTED)
     prefix = "" if is_root or (path == (MESSAGE,) and not within) else f"{outer.name}."
     for keys, rows, objects in _grouped(map(tuple, outer.values), outer.rows, outer.values):

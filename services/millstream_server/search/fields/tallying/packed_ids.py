@@ -48,11 +48,14 @@ class PackedIds:
     def frequent(self, limit: int) -> tuple[Counter[str], int]:
         """Return the counts of the most frequent texts, and the number of other texts. No text is
         omitted if two of them may be spellings of the same value."""
-        joined, length, step = "".join(self._pieces), self._length, self._length + 1
+        joined = "".join(self._pieces)
+        length = self._length
+        step = self._length + 1
         if self.count <= limit or ("." in joined and _DECIMAL.search(f"\n{joined}")):
             return self.counts(), 0
         # Each array has eight characters of every text. The last two arrays may overlap.
-        data, starts = joined.encode(), (*range(0, length - 8, 8), length - 8)
+        data = joined.encode()
+        starts = (*range(0, length - 8, 8), length - 8)
         words = [np.ndarray(self.count, np.uint64, data, start, (step,)).copy() for start in starts]
         hashes = np.zeros(self.count, np.uint64)
         for word in words:
@@ -61,11 +64,13 @@ class PackedIds:
         # Sorting with the index in the lowest bits is much faster than ``argsort``.
         mask = np.uint64((1 << self.count.bit_length()) - 1)
         keys = np.sort(hashes & ~mask | np.arange(self.count, dtype=np.uint64))
-        order, is_repeated = (keys & mask).astype(np.intp), np.diff(keys & ~mask) == 0
+        order = (keys & mask).astype(np.intp)
+        is_repeated = np.diff(keys & ~mask) == 0
         if any((np.diff(word[order]) * is_repeated).any() for word in words):
             return self.counts(), 0  # Texts differ only in letter case, or hashes collide.
         borders = np.flatnonzero(np.append(True, ~is_repeated))
-        firsts, counts = order[borders], np.diff(borders, append=self.count)
+        firsts = order[borders]
+        counts = np.diff(borders, append=self.count)
         # Among equally frequent texts, the earlier ones are kept.
         negated, kept = np.divmod(np.sort(firsts - counts * self.count)[:limit], self.count)
         texts = [joined[start : start + length] for start in (kept * step).tolist()]

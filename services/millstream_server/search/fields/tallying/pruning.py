@@ -41,7 +41,8 @@ def values_per_field(sizes: Iterable[int], total: int) -> int:
     ascending = sorted(sizes)
     left = total
     for index, size in enumerate(ascending):
-        if size > (share := left // (len(ascending) - index)):
+        share = left // (len(ascending) - index)
+        if size > share:
             return share
         left -= size
     return total

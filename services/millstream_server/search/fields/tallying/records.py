@@ -27,12 +27,14 @@ TOPIC = "@topic"
 _RESERVED = ("", TOPIC, "@pattern")
 _HEADERS_PREFIX = "headers."
 _PLAIN = Part("plain", has_types=True)
-_PAIRS, _READINGS = Part("pairs"), Part("readings", is_uncertain=True)
-_KEY, HEADERS = Part("key"), Part("headers")
+_PAIRS = Part("pairs")
+_READINGS = Part("readings", is_uncertain=True)
+_KEY = Part("key")
+HEADERS = Part("headers")
 _PREFIXED_HEADERS = Part("headers", duplicates=("headers",))
 
 
-class Records:
+class DecodedRecords:
     """Some records of a topic. A *row* is the index of one of them."""
 
     def __init__(
@@ -53,7 +55,8 @@ class Records:
         plain: list[int] = []
         for objects, rows in single_layer_objects([record[3] or b"" for record in records]):
             plain += rows
-            if columns := objects.columns():
+            columns = objects.columns()
+            if columns:
                 members += members_in_columns(_PLAIN, rows, columns)
             else:
                 members += members_of(_PLAIN, rows, objects.objects)
@@ -126,7 +129,8 @@ def _in_headers(column: list[Any]) -> Iterator[Member]:
 
 def _prefixed(members: list[Member]) -> Iterator[Member]:
     for member in members:
-        if (name := ".".join(member.path)) != member.name:
+        name = ".".join(member.path)
+        if name != member.name:
             yield member._replace(name=name, part=member.part._replace(duplicates=(name,)))
 
 

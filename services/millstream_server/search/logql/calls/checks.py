@@ -19,7 +19,8 @@ _HIDDEN_FIELD = (
 async def check_queries(context: QueryContext, *queries: tree.Query) -> list[str]:
     """Return warnings for the response. Raises ServiceError if a tenant or a selector names a topic
     that the caller may not read, whether or not it exists."""
-    caller, warnings = context.caller, []
+    caller = context.caller
+    warnings = []
     await caller.access.check(topics(context.tenant_topics))
     for query, is_grouped in chain.from_iterable(map(_log_queries, queries)):
         named = [

@@ -14,7 +14,7 @@ from millstream_server.search.results.log_entries import LogEntry, LogEntryRange
 _RESULT_MIB_MAX = 32
 
 
-class Lines(NamedTuple):
+class LogLines(NamedTuple):
     """Entries, and the reasons why others may be missing."""
 
     entries: list[LogEntry]
@@ -29,10 +29,10 @@ async def query_lines(
     *,
     limit: int,
     backward: bool,
-) -> Lines:
+) -> LogLines:
     """Return the first lines of [start, end) in the given direction. Raises ServiceError."""
     if start_ns >= end_ns or not limit:
-        return Lines([], [])
+        return LogLines([], [])
     # One more line shows whether the limit separates lines with the same time.
     options = search_pb.SearchRequest(limit=limit + 1, newest_first=backward)
     times = LogEntryRange(start_ns, end_ns, options.limit, backward=backward)
@@ -43,34 +43,35 @@ async def query_lines(
             f"The limit of {limit} omits lines with the same timestamp as the last line, so paging "
             "by time skips them. Raise the limit or narrow the query."
         )
-    return Lines(entries, warnings)
+    return LogLines(entries, warnings)
 
 
 async def follow_lines(
     context: QueryContext, query: LogQuery, start_ns: int, *, limit: int
-) -> AsyncGenerator[Lines, None]:
+) -> AsyncGenerator[LogLines, None]:
     """Yield the newest stored lines, oldest first, and then the lines that arrive. A result may be
     empty. Raises ServiceError."""
     options = search_pb.SearchRequest(limit=limit, newest_first=True, follow=True)
     times = LogEntryRange(start_ns, None, limit, backward=True)
     async with aclosing(search(context, query, times.ms, times, options)) as responses:
         stored, response = await _stored_lines(responses)
-        yield Lines(stored.entries[::-1], stored.warnings)
+        yield LogLines(stored.entries[::-1], stored.warnings)
         del stored
         while response is not None:
-            yield Lines(_entries_in(response), failures_in(response.progress))
+            yield LogLines(_entries_in(response), failures_in(response.progress))
             response = await anext(responses, None)
 
 
 async def _stored_lines(
     responses: AsyncGenerator[search_pb.SearchResponse, None],
-) -> tuple[Lines, search_pb.SearchResponse | None]:
+) -> tuple[LogLines, search_pb.SearchResponse | None]:
     """Return the stored lines, and the first response about new lines if the search follows."""
     entries: list[LogEntry] = []
-    progress, size_bytes = search_pb.SearchProgress(), 0
+    progress = search_pb.SearchProgress()
+    size_bytes = 0
     async for response in responses:
         if response.progress.following:
-            return Lines(entries, failures_in(progress)), response
+            return LogLines(entries, failures_in(progress)), response
         size_bytes += sum(len(hit.record.value) for hit in response.hits)
         if size_bytes > _RESULT_MIB_MAX << 20:
             raise ServiceError(
@@ -80,7 +81,7 @@ async def _stored_lines(
             )
         entries += _entries_in(response)
         progress = response.progress
-    return Lines(entries, failures_in(progress)), None
+    return LogLines(entries, failures_in(progress)), None
 
 
 def _entries_in(response: search_pb.SearchResponse) -> list[LogEntry]:

@@ -15,7 +15,7 @@ import msgspec
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.searching import aggregate
+from millstream_server.search.logql.calls.searching import run_aggregation
 from millstream_server.search.logql.syntax.tree import LogQuery
 from millstream_server.search.results.streams.merge import StreamTotals
 
@@ -78,7 +78,7 @@ async def _listed(
     warnings = []
     times_ms = range(times_ns.start // NANOS_PER_MS, -(-times_ns.stop // NANOS_PER_MS))
     for selector in dict.fromkeys(selectors):
-        warnings += await aggregate(context, selector or LogQuery(()), times_ms, totals)
+        warnings += await run_aggregation(context, selector or LogQuery(()), times_ms, totals)
     return totals, list(dict.fromkeys(warnings))
 
 

@@ -49,7 +49,7 @@ def search(
     )
 
 
-async def aggregate(
+async def run_aggregation(
     context: QueryContext, query: LogQuery, times_ms: range, aggregation: Aggregation
 ) -> list[str]:
     """Pass the selected lines to an aggregation, and return the failures of partitions. Raises

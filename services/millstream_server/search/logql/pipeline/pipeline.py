@@ -34,7 +34,7 @@ _ALWAYS_PRESENT = (streams.TOPIC, streams.SERVICE_NAME, streams.DETECTED_LEVEL)
 
 
 def pipeline_for(text: str) -> "Pipeline":
-    """Return the pipeline of a plan. Raises QueryError."""
+    """Return the pipeline of a scan's filter. Raises QueryError."""
     try:
         return Pipeline(parse_log_query(text, may_match_all=True))
     except LogQLError as error:
@@ -93,7 +93,8 @@ class Pipeline:
         certain = possible.copy() if self._cells_suffice else none
         for field, accepts in self._cell_tests:
             verdict = table.test(field, accepts)
-            certain, possible = certain & verdict.certain, possible & verdict.possible
+            certain = certain & verdict.certain
+            possible = possible & verdict.possible
         return Verdict(certain, possible)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
@@ -162,7 +163,8 @@ class Pipeline:
         return labels
 
     def _run(self, line: Line) -> Processed | None:
-        if not self._passes_text_filters(text := _text_of(line)):
+        text = _text_of(line)
+        if not self._passes_text_filters(text):
             return None
         labels = self._stream_labels(line)
         for name, accepts in self._selector:

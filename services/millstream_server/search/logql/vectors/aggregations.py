@@ -75,7 +75,8 @@ def _reduced(group: Labels, members: Matrix, reduce: Callable[[list[float]], flo
 
 def _first(count: int, members: Matrix, *, descending: bool) -> Calculation:
     """Keep the first samples of each step. Among equal values, the earlier series wins."""
-    series, steps = list(members.items()), defaultdict(list)
+    series = list(members.items())
+    steps = defaultdict(list)
     for index, (_, samples) in enumerate(series):
         for time_ns in samples:
             steps[time_ns].append(index)

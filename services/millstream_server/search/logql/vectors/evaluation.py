@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.search.logql.calls.context import QueryContext
-from millstream_server.search.logql.calls.samples import range_samples
+from millstream_server.search.logql.calls.searching import run_aggregation
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.series import Matrix
 from millstream_server.search.logql.syntax.tree import (
@@ -23,6 +24,7 @@ from millstream_server.search.logql.vectors.aggregations import (
     aggregate,
 )
 from millstream_server.search.logql.vectors.operators import combine, combine_scalars
+from millstream_server.search.results.samples.merge import SampleTotals
 
 #: Returns the series of a range aggregation. It may already sum them by the grouping.
 Sampler = Callable[[RangeAggregation, range, Grouping | None], Awaitable[Matrix]]
@@ -32,15 +34,16 @@ SAMPLES_MAX = 2_000_000
 # Processing this many samples takes about a millisecond.
 _SAMPLES_PER_PAUSE = 4000
 _SERIES_COST = 10
+_LISTED_FAILURES_MAX = 3
 
 
 async def evaluate(context: QueryContext, query: MetricQuery, times_ns: range) -> Matrix | float:
     """Return the series of a query at some times, or its value if it is a scalar. Series are sorted
     by their labels, unless the query ranks them. Raises LogQLError and ServiceError."""
-    return await Evaluation(partial(range_samples, context), times_ns).value_of(query)
+    return await MetricEvaluator(partial(_range_samples, context), times_ns).value_of(query)
 
 
-class Evaluation:
+class MetricEvaluator:
     """Runs the range aggregations of a query in sequence, because it was admitted as one search."""
 
     def __init__(self, sampler: Sampler, times_ns: range) -> None:
@@ -67,7 +70,8 @@ class Evaluation:
                 assert isinstance(operand, dict)
                 return await _run(aggregate(node, operand))
             case BinaryOperation():
-                left, right = await self.value_of(node.left), await self.value_of(node.right)
+                left = await self.value_of(node.left)
+                right = await self.value_of(node.right)
                 if isinstance(left, dict) or isinstance(right, dict):
                     return await _run(combine(node, left, right))
                 return combine_scalars(node, left, right)
@@ -92,3 +96,26 @@ async def _run(calculation: Calculation) -> Matrix:
     except StopIteration as finished:
         result: Matrix = finished.value
         return result
+
+
+async def _range_samples(
+    context: QueryContext, node: RangeAggregation, times_ns: range, summed: Grouping | None = None
+) -> Matrix:
+    """Evaluate an aggregation at some times. If the caller will sum the series by a grouping, they
+    may already be summed. Raises LogQLError and ServiceError."""
+    matrix: Matrix = {}
+    if not times_ns:
+        return matrix
+    totals = SampleTotals(node, times_ns, summed)
+    failures = await run_aggregation(context, node.query, totals.windows.times_ms, totals)
+    if failures:
+        raise ServiceError(
+            Reason.UNAVAILABLE,
+            "a metric query does not evaluate partial data. "
+            + " ".join(failures[:_LISTED_FAILURES_MAX])
+            + ' If the query does not need these topics, add a matcher such as topic="NAME" to '
+            "its selector.",
+        )
+    for _ in totals.write(matrix):
+        await asyncio.sleep(0)
+    return matrix

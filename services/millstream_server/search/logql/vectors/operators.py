@@ -68,7 +68,8 @@ def combine(node: BinaryOperation, left: Matrix | float, right: Matrix | float) 
         right = yield from _by_key(node, right, unique_side="right")
     vector = left if isinstance(left, dict) else right
     assert isinstance(vector, dict)
-    apply, result = _OPERATORS[node.operator], {}
+    apply = _OPERATORS[node.operator]
+    result = {}
     is_filter = node.operator in _COMPARISONS and not node.returns_bool
     for labels, samples in vector.items():
         lefts, rights = (
@@ -94,7 +95,8 @@ def _by_key(node: BinaryOperation, matrix: Matrix, unique_side: str = "") -> Cal
         return matrix
     result: Matrix = {}
     for labels, samples in matrix.items():
-        merged = result.setdefault(key := _key(node, labels), {})
+        key = _key(node, labels)
+        merged = result.setdefault(key, {})
         if unique_side and not merged.keys().isdisjoint(samples.keys()):
             shown = ", ".join(f"{name}={json.dumps(value)}" for name, value in key)
             raise LogQLError(
@@ -109,10 +111,12 @@ def _by_key(node: BinaryOperation, matrix: Matrix, unique_side: str = "") -> Cal
 def _matched(node: BinaryOperation, matrix: Matrix, others: Matrix) -> Calculation:
     """Keep the samples with a match in ``others``, or for ``or`` and ``unless`` those without."""
     wanted = node.operator not in ("or", "unless")
-    keyed, result = (yield from _by_key(node, others)), {}
+    keyed = yield from _by_key(node, others)
+    result = {}
     for labels, samples in matrix.items():
         matches = keyed.get(_key(node, labels), {})
-        if kept := {at: value for at, value in samples.items() if (at in matches) == wanted}:
+        kept = {at: value for at, value in samples.items() if (at in matches) == wanted}
+        if kept:
             result[labels] = kept
         yield len(samples)
     return result

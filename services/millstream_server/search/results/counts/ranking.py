@@ -21,14 +21,14 @@ NO_SCORE = -math.inf
 _SLOTS = 1 << 19
 
 
-class _Entry(Struct, gc=False):
+class _RankedSeries(Struct, gc=False):
     #: A bound for the score of the series' lines that were forgotten before this entry existed.
     forgotten: float
     count: int = 0
     partial: bytes = b""
 
 
-class Scoring:
+class SeriesScorer:
     """The count or the statistic that ``SearchCounting.top_by`` selects."""
 
     def __init__(self, counting: SearchCounting) -> None:
@@ -37,7 +37,8 @@ class Scoring:
         self.is_count = self._is_additive = self.name == "count"
         if not self.is_count:
             index = list(counting.statistics).index(self.name)
-            self._statistic, self._input = plan.statistics[index], plan.input_indexes[index]
+            self._statistic = plan.statistics[index]
+            self._input = plan.input_indexes[index]
             self._is_additive = self._statistic.function in ("sum", "distinct")
 
     def reduced(self, partial: bytes, earlier: bytes = b"") -> bytes:
@@ -65,12 +66,12 @@ class Scoring:
         return max(score, forgotten)
 
 
-class Ranking:
+class SeriesRanking:
     """The scores of series over the whole time range."""
 
-    def __init__(self, scoring: Scoring) -> None:
+    def __init__(self, scoring: SeriesScorer) -> None:
         self._scoring = scoring
-        self._entries: dict[str, _Entry] = {}
+        self._entries: dict[str, _RankedSeries] = {}
         self._size_bytes = 0
         self._bounds = array("d")
         #: No series without an entry has a higher score.
@@ -83,22 +84,26 @@ class Ranking:
 
     def add(self, series: str, count: int, partial: bytes) -> int:
         """Add lines to a series, and return the size of the partials that had to be merged."""
-        if (entry := self._entries.get(series)) is None:
+        entry = self._entries.get(series)
+        if entry is None:
             forgotten = self._bounds[_slot(series)] if self._bounds else NO_SCORE
-            entry = self._entries[series] = _Entry(forgotten)
+            entry = self._entries[series] = _RankedSeries(forgotten)
         entry.count += count
-        earlier, entry.partial = entry.partial, self._scoring.reduced(partial, entry.partial)
+        earlier = entry.partial
+        entry.partial = self._scoring.reduced(partial, entry.partial)
         self._size_bytes += len(entry.partial) - len(earlier)
         return len(earlier) + len(partial)
 
     def shrink(self, series_max: int, memory_bytes: int) -> Steps[None]:
         """Forget series until the others fit."""
-        entries, pace = self._entries, Pace()
+        entries = self._entries
+        pace = Pace()
         while len(entries) > 1 and (len(entries) > series_max or self._size_bytes > memory_bytes):
             bounds = self._bounds = self._bounds or array("d", [NO_SCORE]) * _SLOTS
             for _, series, bound in (yield from self.ranked())[len(entries) // 2 :]:
                 self._size_bytes -= len(entries.pop(series).partial)
-                if bound > bounds[slot := _slot(series)]:
+                slot = _slot(series)
+                if bound > bounds[slot]:
                     bounds[slot] = bound
                     self.forgotten_max = max(self.forgotten_max, bound)
                 if pace.ends_step():
@@ -106,7 +111,9 @@ class Ranking:
 
     def ranked(self) -> Steps[list[tuple[float, str, float]]]:
         """Return the negated score, the series and its highest possible score, best first."""
-        scoring, pace, scored = self._scoring, Pace(), []
+        scoring = self._scoring
+        pace = Pace()
+        scored = []
         for series, entry in self._entries.items():
             score = scoring.score(entry.count, entry.partial)
             scored.append((-score, series, scoring.bound(score, entry.forgotten)))

@@ -31,7 +31,8 @@ def sorted_in_steps(items: list[_Sorted]) -> Steps[list[_Sorted]]:
     """Sort tuples."""
     if len(items) <= _SORTED_PER_STEP:
         return sorted(items)
-    runs, result = [], []
+    runs = []
+    result = []
     for start in range(0, len(items), _SORTED_PER_STEP):
         runs.append(sorted(items[start : start + _SORTED_PER_STEP]))
         yield

@@ -36,10 +36,12 @@ class GroupTable:
         if not partial:
             return 0
         merged_bytes = 0
-        if earlier := self.partials.get(key, b""):
+        earlier = self.partials.get(key, b"")
+        if earlier:
             merged = self._plan.decode(earlier)
             merged.merge(self._plan.decode(partial))
-            merged_bytes, partial = len(earlier) + len(partial), merged.encode()
+            merged_bytes = len(earlier) + len(partial)
+            partial = merged.encode()
         self.partials[key] = partial
         self._partial_bytes += len(partial) - len(earlier)
         return merged_bytes
@@ -62,7 +64,8 @@ class GroupTable:
             values = {digests_in(series)[index] for series in kept}
             self._columns[index] = smaller = _Column()
             for spelling, count in column.spellings.items():
-                if (value := digest(spelling)) in values:
+                value = digest(spelling)
+                if value in values:
                     smaller.add(value, spelling, count)
                 if pace.ends_step():
                     yield

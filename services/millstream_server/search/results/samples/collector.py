@@ -16,7 +16,7 @@ from millstream_server.search.logql.syntax.tree import Grouping
 from millstream_server.search.logql.syntax.units import convert
 from millstream_server.search.results.samples.functions import range_aggregation_in, reducer_for
 from millstream_server.search.results.samples.states import SampleStates, write_series
-from millstream_server.search.results.samples.windows import Windows
+from millstream_server.search.results.samples.windows import SampleWindows
 from millstream_server.search.scan.collectors import GroupCollector, LineCollector
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.storage.batches.kafka_records import Fields
@@ -45,7 +45,7 @@ class _SampleCollector(LineCollector):
         self._grouping = Grouping(tuple(asked.grouping), asked.without)
         self._pipeline = _narrowed(pipeline, asked.expression, self._grouping)
         super().__init__(self._pipeline)
-        self._windows = Windows(
+        self._windows = SampleWindows(
             int(asked.first_end_ns), int(asked.step_ns), asked.window_count, int(asked.range_ns)
         )
         self._topic = request.topic
@@ -135,7 +135,8 @@ class _CountedSampleCollector(_SampleCollector, GroupCollector):
         labels = {values: self._named(values) for values in {values for _, values in groups}}
         for (start_ms, values), count in groups.items():
             assert start_ms is not None
-            if span := self._windows.span_at(start_ms * NANOS_PER_MS + self._border_nanos + 1):
+            span = self._windows.span_at(start_ms * NANOS_PER_MS + self._border_nanos + 1)
+            if span:
                 self._states.add(labels[values], span, self._reducer.of(count))
         self.is_full = self._states.size_bytes >= _STATE_BYTES_MAX
 

@@ -15,7 +15,7 @@ from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import Grouping, LogQuery, RangeAggregation
 from millstream_server.search.results.samples.functions import is_additive, reducer_for
 from millstream_server.search.results.samples.states import SampleStates, labels_in, states_in
-from millstream_server.search.results.samples.windows import Span, Windows
+from millstream_server.search.results.samples.windows import SampleWindows, Span
 
 _STATE_BYTES_MAX = 64 << 20
 _POINTS_MAX = 500_000
@@ -35,7 +35,9 @@ class SampleTotals:
         self._node = node
         self._times_ns = times_ns
         step_ns = times_ns.step if len(times_ns) > 1 else node.range_ns
-        self.windows = Windows(times_ns[0] - node.offset_ns, step_ns, len(times_ns), node.range_ns)
+        self.windows = SampleWindows(
+            times_ns[0] - node.offset_ns, step_ns, len(times_ns), node.range_ns
+        )
         grouping = _grouping_for(node, summed)
         self._options = pb.SampleOptions(
             expression=format_query(node),
@@ -90,7 +92,8 @@ class SampleTotals:
                 )
         if self._node.function == "absent_over_time":
             present = matrix.pop((), {})
-            if absent := {time_ns: 1.0 for time_ns in self._times_ns if time_ns not in present}:
+            absent = {time_ns: 1.0 for time_ns in self._times_ns if time_ns not in present}
+            if absent:
                 matrix[_fixed_labels(self._node.query)] = absent
 
     def _evaluate(
@@ -145,7 +148,9 @@ def _grouping_for(node: RangeAggregation, summed: Grouping | None) -> Grouping:
     return Grouping(tuple(sorted(names)), grouping.without)
 
 
-def _count_for(node: RangeAggregation, windows: Windows, grouping: Grouping) -> SearchCounting:
+def _count_for(
+    node: RangeAggregation, windows: SampleWindows, grouping: Grouping
+) -> SearchCounting:
     """Return the count by which summaries and columns can stand for lines, or an empty one."""
     if node.function not in _COUNTING_FUNCTIONS or node.unwrap or grouping.without:
         return SearchCounting()

@@ -10,7 +10,7 @@ from millstream_server.logs.line.fine_time import NANOS_PER_MS
 Span = tuple[int, int]
 
 
-class Windows(NamedTuple):
+class SampleWindows(NamedTuple):
     """Windows at regular steps. Each excludes its start and includes its end."""
 
     first_end_ns: int

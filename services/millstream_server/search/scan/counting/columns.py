@@ -177,6 +177,7 @@ def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:
     if count.interval_ms > np.iinfo(np.int64).max:
         return ((times_ms.astype(object) - count.origin_ms) // count.interval_ms).astype(np.int64)
     buckets = times_ms // count.interval_ms
-    if shift_ms := count.origin_ms % count.interval_ms:
+    shift_ms = count.origin_ms % count.interval_ms
+    if shift_ms:
         buckets -= times_ms - buckets * count.interval_ms < shift_ms
     return buckets

@@ -54,7 +54,8 @@ def bucket_times(
     segment: SearchedSegment, groups: list[int], sort_ms: Numbers, selection: Selection
 ) -> Numbers | None:
     """Return a timestamp in the bucket of each row, or None if the lines must be parsed."""
-    borders, count = selection.borders, selection.counting
+    borders = selection.borders
+    count = selection.counting
     if borders is None or count is None:
         return sort_ms
     may_move = borders.nanos or any(segment.groups[group].has_headers for group in groups)
@@ -105,7 +106,8 @@ class RowGroupCounter:
                 yield from self._by_summaries(summaries, run)
 
     def _summarized(self, summaries: CountSummaries, groups: list[int]) -> tuple[GroupCounts, Mask]:
-        stored, selection = self._segment.groups, self._selection
+        stored = self._segment.groups
+        selection = self._selection
         wanted = np.zeros(len(stored), bool)
         wanted[groups] = [is_in_offsets(stored[group], selection.offsets) for group in groups]
         return count_summaries(
@@ -130,20 +132,20 @@ class RowGroupCounter:
                 yield from ((group, None) for group in run)
 
     def _from_columns(self, run: list[int]) -> GroupCounts | None:
-        segment, offsets, times_ms = (
-            self._segment,
-            self._selection.offsets,
-            self._selection.times_ms,
-        )
+        segment = self._segment
+        offsets = self._selection.offsets
+        times_ms = self._selection.times_ms
         stored = [segment.groups[group] for group in run]
-        table, sort_ms = counted_table(segment, run, self._selection), None
+        table = counted_table(segment, run, self._selection)
+        sort_ms = None
         wanted = np.ones(table.row_count, bool)
         if not all(is_in_offsets(group, offsets) for group in stored):
             wanted &= within(segment.numbers(run, schema.OFFSET), offsets)
         if self._count.interval_ms or not all(is_in_times(group, times_ms) for group in stored):
             sort_ms = segment.numbers(run, schema.SORT_TIME)
             wanted &= within(sort_ms, times_ms)
-            if (sort_ms := bucket_times(segment, run, sort_ms, self._selection)) is None:
+            sort_ms = bucket_times(segment, run, sort_ms, self._selection)
+            if sort_ms is None:
                 return None
         counts, left = count_rows(table, wanted, sort_ms, self._term, self._count)
         return counts if fits(counts, self._count) and not left.any() else None

@@ -39,6 +39,8 @@ class ReadAhead:
         wanted = set(names)
         if len(groups) == 1 and groups[0] in self._order[1:]:
             at = self._order.index(groups[0])
-            if wanted <= (previous := self._names[self._order[at - 1]]):
-                groups, wanted = self._order[at : at + GROUPS_PER_DOWNLOAD], previous
+            previous = self._names[self._order[at - 1]]
+            if wanted <= previous:
+                groups = self._order[at : at + GROUPS_PER_DOWNLOAD]
+                wanted = previous
         return groups, wanted.union(HIT_NUMBERS if schema.VALUE in wanted else ())

@@ -80,7 +80,8 @@ class GroupRows:
         self, wanted: Mask, prefilter: Prefilter | None, *, backwards: bool
     ) -> Iterator[Candidate]:
         """Yield the wanted rows, except some of those that the prefilter excludes."""
-        group, direction = self._group, -1 if backwards else 1
+        group = self._group
+        direction = -1 if backwards else 1
         step = 1 + group.row_count // max(1, round(group.size_bytes / _SLICE_BYTES))
         for start in range(0, group.row_count, step)[::direction]:
             rows: Numbers = start + wanted[start : start + step].nonzero()[0]
@@ -124,12 +125,15 @@ class GroupRows:
             parts += [(part.data, part.bounds[items]) for part in (headers.names, headers.values)]
         pieces = [data[bounds[0] : bounds[-1]] for data, bounds in parts]
         # The prefilter may choose other needles in each call, so it must see all parts at once.
-        joined, caseless = b"".join(pieces) if pieces[1:] else pieces[0].cast("B"), None
+        joined = b"".join(pieces) if pieces[1:] else pieces[0].cast("B")
+        caseless = None
         if not self._segment.may_have_disguises(self.number):
             caseless = (np.frombuffer(joined, np.uint8) | CASE_BIT).data
-        if (found := prefilter.positions_in(joined, caseless)) is None:
+        found = prefilter.positions_in(joined, caseless)
+        if found is None:
             return None
-        positions, has_needle = np.array(found, np.int64), np.zeros(end - start, bool)
+        positions = np.array(found, np.int64)
+        has_needle = np.zeros(end - start, bool)
         for (_, bounds), piece in zip(parts, pieces, strict=True) if found else ():
             inside = positions[within(positions, range(len(piece)))] + bounds[0]
             has_needle[bounds.searchsorted(inside, "right") - 1] = True
@@ -162,7 +166,9 @@ def _items(strings: Strings, indexes: Numbers) -> list[bytes | None]:
 def _are_equal(headers: Headers, start: int, end: int) -> bool:
     """True if a range of rows certainly has the same headers, as the lines of one file do."""
     items = headers.bounds[start : end + 1]
-    first, last, count = items[0], items[-1], items[1] - items[0]
+    first = items[0]
+    last = items[-1]
+    count = items[1] - items[0]
     if not count or (np.diff(items) != count).any():
         return False
     for bounds, data, is_null in (headers.names, headers.values):

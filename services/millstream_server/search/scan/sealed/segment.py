@@ -105,10 +105,12 @@ class SearchedSegment:
     ) -> FieldTable:
         """Return the cells of those fields that have a column, as ``from_arrow`` does, and of
         the fields that stand for labels."""
-        if labels := label_fields(names):
+        labels = label_fields(names)
+        if labels:
             table = self.fields(groups, line_fields(names), as_numbers)
             return with_labels(table, labels, self._origins(groups).cells)
-        if not (columns := self.columns_for(names)):
+        columns = self.columns_for(names)
+        if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         arrays = self.read(groups, stored_names(columns))
         return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
@@ -130,7 +132,8 @@ class SearchedSegment:
         try:
             return _lookup(wanted).candidates(self._index, groups)
         except UnusableIndexError as error:
-            self.needs_refresh, self.index_error = True, str(error)
+            self.needs_refresh = True
+            self.index_error = str(error)
             return groups
 
     def may_have_disguises(self, group: int) -> bool:
@@ -141,9 +144,11 @@ class SearchedSegment:
         """Return the stored counts of all row groups, if they are usable. Their table also gets
         the labels among ``names``."""
         counts = self._summary(COUNT_SUMMARIES, CountSummaries)
-        if counts is None or not (labels := label_fields(names)):
+        labels = label_fields(names)
+        if counts is None or not labels:
             return counts
-        counts, table = copy(counts), counts.table
+        table = counts.table
+        counts = copy(counts)
         if not any(group.has_headers for group in self.groups):
             counts.table = with_labels(table, labels, Origins.of(table.row_count, None).cells)
         elif streams := self.stream_summaries():
@@ -157,7 +162,8 @@ class SearchedSegment:
 
     def streams(self, group: int, wanted: Mask) -> tuple[list[StreamCount], Mask]:
         """Return ``count_streams`` for some rows of a row group."""
-        table, sizes = self.fields([group], STANDARD_FIELDS), self.numbers([group], schema.LENGTH)
+        table = self.fields([group], STANDARD_FIELDS)
+        sizes = self.numbers([group], schema.LENGTH)
         return count_streams(table, self._origins([group]), sizes, wanted)
 
     def record_nanos(self, groups: Sequence[int]) -> Numbers:
@@ -201,9 +207,11 @@ class SearchedSegment:
 
     def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
         def load() -> tuple[T, int]:
-            if self._index is None or (sections := read_summaries(self._index, kind)) is None:
+            sections = None if self._index is None else read_summaries(self._index, kind)
+            if sections is None:
                 raise _NoSummariesError
-            if isinstance(decoded := decode(sections), StreamSummaries):
+            decoded = decode(sections)
+            if isinstance(decoded, StreamSummaries):
                 return decoded, decoded.size_bytes
             return decoded, _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
 
@@ -215,7 +223,8 @@ class SearchedSegment:
             self.needs_refresh = True
             return None
         except UnusableIndexError as error:
-            self.needs_refresh, self.index_error = True, str(error)
+            self.needs_refresh = True
+            self.index_error = str(error)
             return None
         return summaries
 

@@ -99,7 +99,8 @@ class SealedSource:
                 times_ms += group.min_sort_ms, group.max_sort_ms
             elif group.first_offset < offsets.stop and offsets.start < group.next_offset:
                 rows = self._rows(self.numbers[index])
-                if len(sort_ms := rows.sort_ms[within(rows.offsets, offsets)]):
+                sort_ms = rows.sort_ms[within(rows.offsets, offsets)]
+                if len(sort_ms):
                     times_ms += int(sort_ms.min()), int(sort_ms.max())
         return (max if backwards else min)(times_ms, default=None)
 

@@ -15,10 +15,10 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import start_subtask
 from millstream_server.search.context import SearchContext
 from millstream_server.search.leaders import Leaders
-from millstream_server.search.standing.reading.partitions import Failure, Partition
-from millstream_server.search.standing.reading.progress import Progress
+from millstream_server.search.standing.reading.partitions import ReadFailure, StandingPartition
+from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.scan_queue import ScanQueue
-from millstream_server.search.standing.reading.scans import Scan, regrouped
+from millstream_server.search.standing.reading.scans import SharedScan, regrouped
 
 # The pause before a retry grows with the age of the failure, unless the metadata changes.
 _RETRY_MS_MIN = 100
@@ -30,10 +30,10 @@ _STEP_MS = 5
 _NOTIFY_S = 0.02
 
 
-class Calls:
+class StandingCalls:
     """Each leader has its own calls, so a frozen leader delays only its own partitions."""
 
-    def __init__(self, context: SearchContext, progress: Progress, caller: Caller) -> None:
+    def __init__(self, context: SearchContext, progress: StandingProgress, caller: Caller) -> None:
         self._routing = context.routing
         self._now_ms = context.clock.monotonic_ms
         self._progress = progress
@@ -43,8 +43,8 @@ class Calls:
         self._image = self._routing.image
         self._image_changed_ms = 0
         self._queues: defaultdict[int | None, ScanQueue] = defaultdict(ScanQueue)
-        self._failed: list[Scan] = []
-        self._polling: set[Partition] = set()
+        self._failed: list[SharedScan] = []
+        self._polling: set[StandingPartition] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_due = asyncio.Event()
         self._changed = asyncio.Event()
@@ -64,7 +64,8 @@ class Calls:
     def _select(self) -> None:
         """Apply the current topics and permissions."""
         if self._image is not self._routing.image:
-            self._image, self._image_changed_ms = self._routing.image, self._now_ms()
+            self._image = self._routing.image
+            self._image_changed_ms = self._now_ms()
         self._enqueue(self._progress.select(self._image))
 
     def regroup(self) -> None:
@@ -73,7 +74,7 @@ class Calls:
         self._is_due.set()
 
     async def settled(self, name: str, patience_ms: int) -> None:
-        """Wait while ``Progress.is_waiting``. Raises the error of a crashed task."""
+        """Wait while ``StandingProgress.is_waiting``. Raises the error of a crashed task."""
         self.proceed()
         round_ms = self._progress.round_ms
         while not self._is_closed and self._progress.is_waiting(name, round_ms, patience_ms):
@@ -106,8 +107,9 @@ class Calls:
 
     def _start_polls(self) -> bool:
         """Ask for the missing reports of this round. Returns True if some must wait."""
-        by_leader: defaultdict[int | None, list[Partition]] = defaultdict(list)
-        round_ms, must_wait = self._progress.round_ms, False
+        by_leader: defaultdict[int | None, list[StandingPartition]] = defaultdict(list)
+        round_ms = self._progress.round_ms
+        must_wait = False
         for partition in self._progress.partitions.values():
             if partition.polled_ms == round_ms or partition in self._polling:
                 continue
@@ -122,7 +124,8 @@ class Calls:
 
     def _retry_scans(self) -> bool:
         """Queue the failed scans again. Returns True if some must wait."""
-        failed, self._failed = self._failed, []
+        failed = self._failed
+        self._failed = []
         for scan in failed:
             if self._may_retry(scan.chunk.failure):
                 self._enqueue([scan])
@@ -130,13 +133,15 @@ class Calls:
                 self._failed.append(scan)
         return bool(self._failed)
 
-    def _may_retry(self, failure: Failure | None) -> bool:
+    def _may_retry(self, failure: ReadFailure | None) -> bool:
         if failure is None or failure.last_ms < self._image_changed_ms:
             return True
         age_ms = min(failure.duration_ms, failure.last_ms - self._image_changed_ms)
         return self._now_ms() - failure.last_ms >= min(_RETRY_MS_MIN + age_ms // 4, _RETRY_MS_MAX)
 
-    async def _poll(self, leader: int | None, partitions: list[Partition], round_ms: int) -> None:
+    async def _poll(
+        self, leader: int | None, partitions: list[StandingPartition], round_ms: int
+    ) -> None:
         places = [partition.place for partition in partitions]
         call = self.leaders.log_ranges(places, wait=False)
         if leader is not None and leader != self._routing.node_id:
@@ -148,33 +153,37 @@ class Calls:
             logs = dict.fromkeys(places, failed)
         self._polling.difference_update(partitions)
         for partition in partitions:
-            if (log := logs[partition.place]).error:
-                partition.failure = Failure(log.message, self._now_ms(), partition.failure)
+            log = logs[partition.place]
+            if log.error:
+                partition.failure = ReadFailure(log.message, self._now_ms(), partition.failure)
             else:
                 self._enqueue(self._progress.polled(partition, log, round_ms))
 
-    def _enqueue(self, scans: Iterable[Scan]) -> None:
+    def _enqueue(self, scans: Iterable[SharedScan]) -> None:
         for scan in scans:
             self._queues[self._leader(scan.chunk.partition)].add(scan)
         for queue in self._queues.values():
             while (started := queue.start()) is not None:
                 self._start(self._scan(started, queue))
 
-    async def _scan(self, scan: Scan, queue: ScanQueue) -> None:
-        progress, chunk, following = self._progress, scan.chunk, []
+    async def _scan(self, scan: SharedScan, queue: ScanQueue) -> None:
+        progress = self._progress
+        chunk = scan.chunk
+        following = []
         try:
-            if (request := scan.request(is_urgent=progress.is_live)) is not None:
+            request = scan.request(is_urgent=progress.is_live)
+            if request is not None:
                 response = await self.leaders.search_chunk(chunk.partition.place, request)
                 scan.check(response)
                 await self._add(scan, response)
                 following = scan.finish(response, progress.round_ms)
         except ServiceError as error:
-            chunk.failure = Failure(error.message, self._now_ms(), chunk.failure)
+            chunk.failure = ReadFailure(error.message, self._now_ms(), chunk.failure)
             self._failed.append(scan)
         queue.finish(scan)
         self._enqueue(following + progress.extend(chunk.partition))
 
-    async def _add(self, scan: Scan, response: pb.SearchSpanResponse) -> None:
+    async def _add(self, scan: SharedScan, response: pb.SearchSpanResponse) -> None:
         pause_ms = self._now_ms() + _STEP_MS
         for _ in scan.add(response, self._progress.round_ms):
             if self._now_ms() >= pause_ms:
@@ -182,7 +191,7 @@ class Calls:
                 pause_ms = self._now_ms() + _STEP_MS
         self._progress.limit_memory()
 
-    def _leader(self, partition: Partition) -> int | None:
+    def _leader(self, partition: StandingPartition) -> int | None:
         state = self._routing.image.partition(partition.place.topic_id, partition.place.number)
         return None if state is None else state.leader_id
 

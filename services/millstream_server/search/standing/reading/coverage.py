@@ -8,14 +8,18 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from millstream_server.search.standing.reading.partitions import NEVER_MS, Failure, Partition
+from millstream_server.search.standing.reading.partitions import (
+    NEVER_MS,
+    ReadFailure,
+    StandingPartition,
+)
 from millstream_server.search.standing.windows.model import Gap
 
 
-class Chunk(Struct, eq=False):
+class StandingChunk(Struct, eq=False):
     """Records that have yet to be counted."""
 
-    partition: Partition
+    partition: StandingPartition
     offsets: range
     #: Only records with these timestamps are wanted.
     times_ms: range
@@ -25,7 +29,7 @@ class Chunk(Struct, eq=False):
     after_ms: int
     #: The records were appended after the query had begun to read the partition.
     is_new: bool
-    failure: Failure | None = None
+    failure: ReadFailure | None = None
     is_archived: bool = False
 
     def concerns(self, start_ms: int, end_ms: int) -> bool:
@@ -33,7 +37,7 @@ class Chunk(Struct, eq=False):
         return self.after_ms < end_ms and self.bound_ms >= start_ms
 
 
-class Cursor(Struct):
+class PartitionCursor(Struct):
     """The records of a partition that have been counted, or are in pending chunks."""
 
     #: The position of the partition in ``Coverage.partitions``.
@@ -51,24 +55,24 @@ class Coverage:
     """The progress of one query."""
 
     def __init__(self) -> None:
-        self.partitions: list[Partition] = []
-        self.cursors: dict[Partition, Cursor] = {}
-        self.pending: dict[Chunk, None] = {}
+        self.partitions: list[StandingPartition] = []
+        self.cursors: dict[StandingPartition, PartitionCursor] = {}
+        self.pending: dict[StandingChunk, None] = {}
         # The period in which lines were lost, and the latest reason.
         self._loss: tuple[int, int, str] | None = None
 
-    def include(self, partition: Partition) -> None:
+    def include(self, partition: StandingPartition) -> None:
         """Begin to read a partition, unless that has already begun."""
         if partition not in self.cursors:
-            self.cursors[partition] = Cursor(len(self.partitions))
+            self.cursors[partition] = PartitionCursor(len(self.partitions))
             self.partitions.append(partition)
 
-    def expect(self, chunk: Chunk) -> None:
+    def expect(self, chunk: StandingChunk) -> None:
         """Add a pending chunk."""
         self.pending[chunk] = None
         self.cursors[chunk.partition].new_chunks += chunk.is_new
 
-    def finish(self, chunk: Chunk) -> None:
+    def finish(self, chunk: StandingChunk) -> None:
         """Remove a pending chunk."""
         del self.pending[chunk]
         self.cursors[chunk.partition].new_chunks -= chunk.is_new
@@ -76,7 +80,8 @@ class Coverage:
     def lose(self, first_ms: int, last_ms: int, message: str) -> None:
         """Note that some lines of a period can never be counted."""
         if self._loss is not None:
-            first_ms, last_ms = min(first_ms, self._loss[0]), max(last_ms, self._loss[1])
+            first_ms = min(first_ms, self._loss[0])
+            last_ms = max(last_ms, self._loss[1])
         self._loss = first_ms, last_ms, message
 
     def age(self, oldest_start_ms: int) -> None:
@@ -87,7 +92,7 @@ class Coverage:
     def is_waiting(self, start_ms: int, end_ms: int, round_ms: int, patience_ms: int) -> bool:
         """True if a window waits for a read that has not been failing for ``patience_ms``."""
 
-        def is_hopeful(failure: Failure | None) -> bool:
+        def is_hopeful(failure: ReadFailure | None) -> bool:
             return failure is None or failure.duration_ms < patience_ms
 
         return any(
@@ -113,7 +118,7 @@ class Coverage:
             yield Gap("lost", self._loss[2])
 
 
-def transaction_message(partition: Partition) -> str:
+def transaction_message(partition: StandingPartition) -> str:
     """Explain that an open transaction hides lines."""
     return (
         f"an open transaction hides the newest lines of {partition.name}; see "
@@ -121,7 +126,7 @@ def transaction_message(partition: Partition) -> str:
     )
 
 
-def _unread(partition: Partition, failure: Failure | None, *, is_new: bool) -> Gap:
+def _unread(partition: StandingPartition, failure: ReadFailure | None, *, is_new: bool) -> Gap:
     if failure is not None:
         return Gap("unavailable", f"{partition.name} cannot be read: {failure.message}")
     if is_new:

@@ -7,10 +7,10 @@ from millstream_server.search.position import PartitionRange
 NEVER_MS = -(1 << 62)
 
 
-class Failure:
+class ReadFailure:
     """An error that is being retried."""
 
-    def __init__(self, message: str, now_ms: int, previous: "Failure | None") -> None:
+    def __init__(self, message: str, now_ms: int, previous: "ReadFailure | None") -> None:
         self.message = message
         #: The monotonic times of the first and the latest failed attempt.
         self.first_ms: int = now_ms if previous is None else previous.first_ms
@@ -22,7 +22,7 @@ class Failure:
         return self.last_ms - self.first_ms
 
 
-class Partition:
+class StandingPartition:
     """A partition that some standing queries read."""
 
     def __init__(self, topic: str, topic_id: bytes, number: int) -> None:
@@ -34,14 +34,15 @@ class Partition:
         self.polled_ms = NEVER_MS
         #: The time of the last round in which no open transaction was blocking the partition.
         self.visible_ms = NEVER_MS
-        self.failure: Failure | None = None
+        self.failure: ReadFailure | None = None
 
     def was_truncated(self, log: pb.LogRange) -> bool:
         """True if a new report lacks records that the previous one had. The log may have grown
         back, but then a later leader epoch begins below the previous end (KIP-320)."""
         if self.log is None:
             return False
-        known_epoch, end_offset = max(self.log.epoch_starts, default=-1), self.log.end_offset
+        known_epoch = max(self.log.epoch_starts, default=-1)
+        end_offset = self.log.end_offset
         later = [start for epoch, start in log.epoch_starts.items() if epoch > known_epoch]
         if later and len(later) == len(log.epoch_starts):  # Earlier epochs may have been omitted.
             later.append(log.start_offset)
@@ -52,4 +53,6 @@ class Partition:
         the time, so it counts as blocked only while its last stable offset does not move."""
         if not log.has_open_transaction or (self.log and self.log.end_offset < log.end_offset):
             self.visible_ms = round_ms
-        self.log, self.polled_ms, self.failure = log, round_ms, None
+        self.log = log
+        self.polled_ms = round_ms
+        self.failure = None

@@ -10,9 +10,9 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.search.standing.reading.coverage import transaction_message
-from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
-from millstream_server.search.standing.reading.reader import Reader
-from millstream_server.search.standing.reading.scans import Scan, next_scans
+from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
+from millstream_server.search.standing.reading.reader import QueryReader
+from millstream_server.search.standing.reading.scans import SharedScan, next_scans
 from millstream_server.search.standing.reading.series import Series
 from millstream_server.search.standing.reading.topics import (
     TopicSelection,
@@ -26,13 +26,13 @@ TOTAL_BYTES_MAX = 192 << 20
 _FUTURE_MS = 300_000
 
 
-class Progress:
+class StandingProgress:
     """With ``is_live``, rounds follow the present. Otherwise a single round reads the past."""
 
     def __init__(self, log_topics: LogTopics, *, is_live: bool) -> None:
         self.is_live = is_live
         self.series: dict[str, Series] = {}
-        self.partitions: dict[tuple[bytes, int], Partition] = {}
+        self.partitions: dict[tuple[bytes, int], StandingPartition] = {}
         #: The time of the current round.
         self.round_ms = NEVER_MS
         self._log_topics = log_topics
@@ -64,19 +64,21 @@ class Progress:
             for name in self.series:
                 self._reset(name)
             self.partitions = {}
-        self.round_ms, self._oldest_end_ms = now_ms, oldest_end_ms
+        self.round_ms = now_ms
+        self._oldest_end_ms = oldest_end_ms
         self._until_ms = (now_ms // _FUTURE_MS + 2) * _FUTURE_MS if self.is_live else now_ms
         for reader in self._readers():
             reader.age(oldest_end_ms)
 
-    def select(self, image: Image) -> list[Scan]:
+    def select(self, image: Image) -> list[SharedScan]:
         """Give each query the partitions that it may read, and return their first scans."""
         stale = [name for name in self.series if self._selected.get(name) is not image]
         if self.round_ms == NEVER_MS or not (stale or self._has_removals):
             return []
         selection = TopicSelection(image, self._log_topics)
         for name in stale:
-            series, self._selected[name] = self.series[name], image
+            series = self.series[name]
+            self._selected[name] = image
             try:
                 self._select(series, selection)
             except (ServiceError, ValueError) as error:  # Another version has accepted the query.
@@ -87,7 +89,9 @@ class Progress:
         self._has_removals = False
         return [scan for partition in self.partitions.values() for scan in self.extend(partition)]
 
-    def polled(self, partition: Partition, log: pb.LogRange, round_ms: int) -> list[Scan]:
+    def polled(
+        self, partition: StandingPartition, log: pb.LogRange, round_ms: int
+    ) -> list[SharedScan]:
         """Take a leader's report, and return the scans of the new records."""
         if partition.was_truncated(log):
             for name, series in self.series.items():
@@ -100,13 +104,14 @@ class Progress:
                 reader.warn(f"Lines may be missing: {transaction_message(partition)}.", round_ms)
         return self.extend(partition)
 
-    def extend(self, partition: Partition) -> list[Scan]:
+    def extend(self, partition: StandingPartition) -> list[SharedScan]:
         """Return the scans with which the queries reach the reported end of a partition."""
         return next_scans(partition, self._readers(), self.round_ms, self._until_ms)
 
     def is_waiting(self, name: str, round_ms: int, patience_ms: int) -> bool:
         """True if reads may still complete the window of a round, or any window of the past."""
-        if (series := self.series.get(name)) is None:
+        series = self.series.get(name)
+        if series is None:
             return False
         if series.reader is None:
             return name not in self._selected
@@ -119,11 +124,12 @@ class Progress:
         results = [reader.buckets for reader in self._readers()]
         while results:
             sizes = [buckets.size_bytes for buckets in results]
-            if (largest := max(sizes)) <= QUERY_BYTES_MAX and sum(sizes) <= TOTAL_BYTES_MAX:
+            largest = max(sizes)
+            if largest <= QUERY_BYTES_MAX and sum(sizes) <= TOTAL_BYTES_MAX:
                 return
             results[sizes.index(largest)].shrink(largest * 7 // 8)
 
-    def _readers(self) -> list[Reader]:
+    def _readers(self) -> list[QueryReader]:
         return [series.reader for series in self.series.values() if series.reader is not None]
 
     def _reset(self, name: str) -> None:
@@ -139,7 +145,7 @@ class Progress:
         ]
         if series.reader is not None and series.reader.coverage.cursors.keys() - partitions:
             series.reset()
-        series.reader = series.reader or Reader(series.query, self._oldest_end_ms)
+        series.reader = series.reader or QueryReader(series.query, self._oldest_end_ms)
         series.problems = gaps
         series.permission_warnings = selection.permission_warnings(
             series.query.topics, series.access
@@ -148,8 +154,8 @@ class Progress:
         for partition in partitions:
             series.reader.coverage.include(partition)
 
-    def _partition(self, topic: TopicState, number: int) -> Partition:
+    def _partition(self, topic: TopicState, number: int) -> StandingPartition:
         key = topic.topic_id, number
         if key not in self.partitions:
-            self.partitions[key] = Partition(topic.name, *key)
+            self.partitions[key] = StandingPartition(topic.name, *key)
         return self.partitions[key]

@@ -7,22 +7,22 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.diagnosis import Diagnosis
+from millstream_server.search.diagnosis import FieldDiagnosis
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
 from millstream_server.search.standing.reading.coverage import Coverage
-from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
-from millstream_server.search.standing.windows.buckets import Buckets
-from millstream_server.search.standing.windows.grid import Grid
+from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
+from millstream_server.search.standing.windows.buckets import TimeBuckets
+from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import Key, StandingQuery
-from millstream_server.search.standing.windows.tallies import Tally, packed
+from millstream_server.search.standing.windows.tallies import GroupTally, packed
 from millstream_server.search.statistics.partial import Plan
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 
 _WARNINGS_MAX = 8
 
 
-class Reader:
+class QueryReader:
     """Counts cannot be subtracted, so a query gets a new reader if counted records disappear."""
 
     def __init__(self, query: StandingQuery, oldest_end_ms: int) -> None:
@@ -30,10 +30,10 @@ class Reader:
         self._query = query
         statistics = [query.statistic] if query.statistic else []
         self._plan = Plan(statistics) if statistics else None
-        self._grid = Grid(query)
+        self._grid = BucketGrid(query)
         counting = SearchCounting(fields=query.fields, statistics=statistics)
-        self.diagnosis = Diagnosis(parse_query(query.query), counting)
-        self.buckets = Buckets(self._grid.unit_ms, self._grid.tiers(oldest_end_ms), self._plan)
+        self.diagnosis = FieldDiagnosis(parse_query(query.query), counting)
+        self.buckets = TimeBuckets(self._grid.unit_ms, self._grid.tiers(oldest_end_ms), self._plan)
         self.coverage = Coverage()
         # The scans' warnings, each with the time until which it concerns lines.
         self._warnings: dict[str, int] = {}
@@ -47,7 +47,8 @@ class Reader:
 
     def age(self, oldest_end_ms: int) -> None:
         """Forget the details that only windows with an earlier end need."""
-        query, tiers = self._query, self._grid.tiers(oldest_end_ms)
+        query = self._query
+        tiers = self._grid.tiers(oldest_end_ms)
         #: No lookback needs earlier lines.
         self.since_ms = tiers[0].start_ms
         #: This query's part of the request for a scan.
@@ -64,9 +65,10 @@ class Reader:
         self.coverage.age(start_ms)
         self._warnings = {text: ms for text, ms in self._warnings.items() if ms >= start_ms}
 
-    def add(self, partition: Partition, tallies: Sequence[pb.StandingTally]) -> None:
+    def add(self, partition: StandingPartition, tallies: Sequence[pb.StandingTally]) -> None:
         """Add the lines that a scan has counted."""
-        index, plan = self.coverage.cursors[partition].index, self._plan
+        index = self.coverage.cursors[partition].index
+        plan = self._plan
         for tally in tallies:
             labels, key = _identified(tuple(tally.labels), self._query.by_signature)
             newest = [
@@ -74,7 +76,7 @@ class Reader:
                 for time_ms, offset in zip(tally.newest_ms, tally.newest_offsets, strict=True)
             ]
             partial = None if plan is None else plan.decode(tally.partial)
-            self.buckets.add(key, Tally(labels, tally.count, tally.first_ms, newest, partial))
+            self.buckets.add(key, GroupTally(labels, tally.count, tally.first_ms, newest, partial))
 
     def warnings(self) -> list[str]:
         """Return the warnings that a search would give, and those of the scans."""

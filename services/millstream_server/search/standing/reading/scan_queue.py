@@ -13,11 +13,11 @@ from collections import Counter
 from heapq import heappop, heappush
 from itertools import count
 
-from millstream_server.search.standing.reading.reader import Reader
-from millstream_server.search.standing.reading.scans import Kind, Scan
+from millstream_server.search.standing.reading.reader import QueryReader
+from millstream_server.search.standing.reading.scans import Kind, SharedScan
 
 _CALLS_MAX: dict[Kind, int] = {"new": 32, "stored": 2, "slow": 1, "archived": 4}
-_Heap = list[tuple[bool, int, int, Scan]]
+_Heap = list[tuple[bool, int, int, SharedScan]]
 
 
 class ScanQueue:
@@ -25,23 +25,23 @@ class ScanQueue:
 
     def __init__(self) -> None:
         # The heaps of one kind take turns. Only slow queries have their own.
-        self._heaps: dict[Kind, dict[Reader | None, _Heap]] = {kind: {} for kind in _CALLS_MAX}
-        self._running: dict[Scan, Kind] = {}
+        self._heaps: dict[Kind, dict[QueryReader | None, _Heap]] = {kind: {} for kind in _CALLS_MAX}
+        self._running: dict[SharedScan, Kind] = {}
         self._calls: Counter[Kind] = Counter()
         self._numbers = count()
 
-    def add(self, scan: Scan) -> None:
+    def add(self, scan: SharedScan) -> None:
         """Add a waiting scan."""
         kind: Kind = "stored" if scan.kind == "preferred" else scan.kind
         heap = self._heaps[kind].setdefault(scan.readers[0] if kind == "slow" else None, [])
         age = 0 if kind == "new" else -scan.chunk.bound_ms
         heappush(heap, (scan.kind != "preferred", age, next(self._numbers), scan))
 
-    def take_stored(self) -> list[Scan]:
+    def take_stored(self) -> list[SharedScan]:
         """Remove and return the waiting scans of stored records."""
         return [entry[-1] for entry in sorted(self._heaps["stored"].pop(None, []))]
 
-    def start(self) -> Scan | None:
+    def start(self) -> SharedScan | None:
         """Return a scan that may start now."""
         for kind, heaps in self._heaps.items():
             if heaps and self._calls[kind] < _CALLS_MAX[kind]:
@@ -55,6 +55,6 @@ class ScanQueue:
                 return scan
         return None
 
-    def finish(self, scan: Scan) -> None:
+    def finish(self, scan: SharedScan) -> None:
         """Note that the call for a scan has returned."""
         self._calls[self._running.pop(scan)] -= 1

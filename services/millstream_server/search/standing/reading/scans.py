@@ -11,9 +11,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingCounts
 from millstream_server.search.older_versions.leaders_0_3 import is_old_scan
-from millstream_server.search.standing.reading.coverage import Chunk
-from millstream_server.search.standing.reading.partitions import NEVER_MS, Partition
-from millstream_server.search.standing.reading.reader import Reader
+from millstream_server.search.standing.reading.coverage import StandingChunk
+from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
+from millstream_server.search.standing.reading.reader import QueryReader
 
 # A query that is this far behind in a partition takes no further chunks. Its next chunk is larger.
 _NEW_CHUNKS_MAX = 32
@@ -30,10 +30,10 @@ _PREFERRED_MS_MAX = 20 * 60_000
 Kind = Literal["new", "preferred", "stored", "slow", "archived"]
 
 
-class Scan:
+class SharedScan:
     """A chunk, and the queries that wait for it."""
 
-    def __init__(self, chunk: Chunk, readers: Sequence[Reader], kind: Kind) -> None:
+    def __init__(self, chunk: StandingChunk, readers: Sequence[QueryReader], kind: Kind) -> None:
         self.chunk = chunk
         self.readers = readers
         self.kind = kind
@@ -44,7 +44,8 @@ class Scan:
 
     def request(self, *, is_urgent: bool) -> pb.SearchSpanRequest | None:
         """Return the request, or None if no query needs the chunk any longer."""
-        chunk, place = self.chunk, self.chunk.partition.place
+        chunk = self.chunk
+        place = self.chunk.partition.place
         for reader in self.readers:
             if not _needs(reader, chunk):
                 reader.coverage.finish(chunk)
@@ -92,7 +93,8 @@ class Scan:
         results = response.standing.results
         for index, reader in enumerate(self.readers):
             result = results[index] if results else None
-            if message := (result and result.loss) or loss:
+            message = (result and result.loss) or loss
+            if message:
                 reader.coverage.lose(chunk.after_ms, last_ms, f"{chunk.partition.name}: {message}")
             if result is None:
                 continue
@@ -103,11 +105,12 @@ class Scan:
                 reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
                 yield
 
-    def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["Scan"]:
+    def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["SharedScan"]:
         """Replace this scan with the scans of the records that it has left over."""
-        chunk, scans = replace(self.chunk, failure=None), []
+        chunk = replace(self.chunk, failure=None)
+        scans = []
         is_backlog = self.kind != "new" or len(chunk.offsets) > _BACKLOG_RECORDS
-        stopped: defaultdict[int, list[Reader]] = defaultdict(list)
+        stopped: defaultdict[int, list[QueryReader]] = defaultdict(list)
         for reader, result in zip(self.readers, response.standing.results, strict=False):
             if result.is_slow:
                 reader.slow_until_ms = now_ms + _SLOW_MS
@@ -130,22 +133,26 @@ class Scan:
 
 
 def next_scans(
-    partition: Partition, readers: Iterable[Reader], now_ms: int, until_ms: int
-) -> list[Scan]:
+    partition: StandingPartition, readers: Iterable[QueryReader], now_ms: int, until_ms: int
+) -> list[SharedScan]:
     """Move the queries' cursors to the reported end of a partition and to the timestamp
     ``until_ms``, and return the scans of the records that they pass."""
-    if (log := partition.log) is None:
+    log = partition.log
+    if log is None:
         return []
-    alike: defaultdict[tuple[int | None, int, int], list[Reader]] = defaultdict(list)
+    alike: defaultdict[tuple[int | None, int, int], list[QueryReader]] = defaultdict(list)
     for reader in readers:
         cursor = reader.coverage.cursors.get(partition)
         if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX:
             alike[cursor.offset, cursor.until_ms, cursor.covered_ms].append(reader)
-            cursor.offset, cursor.until_ms = log.end_offset, until_ms
+            cursor.offset = log.end_offset
+            cursor.until_ms = until_ms
             cursor.covered_ms = partition.visible_ms
     bound_ms = min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms
     stored = range(log.start_offset, log.end_offset)
-    whole = Chunk(partition, stored, range(NEVER_MS, until_ms), bound_ms, NEVER_MS, is_new=False)
+    whole = StandingChunk(
+        partition, stored, range(NEVER_MS, until_ms), bound_ms, NEVER_MS, is_new=False
+    )
     scans = []
     for (offset, earlier_ms, covered_ms), members in alike.items():
         if offset is None:
@@ -165,9 +172,9 @@ def next_scans(
     return scans
 
 
-def regrouped(waiting: Iterable[Scan], now_ms: int) -> list[Scan]:
+def regrouped(waiting: Iterable[SharedScan], now_ms: int) -> list[SharedScan]:
     """Replace waiting scans of stored records, because some queries have become preferred."""
-    alike: dict[tuple[object, ...], tuple[Chunk, list[Reader]]] = {}
+    alike: dict[tuple[object, ...], tuple[StandingChunk, list[QueryReader]]] = {}
     for scan in waiting:
         alike.setdefault(astuple(scan.chunk), (scan.chunk, []))[1].extend(scan.readers)
         for reader in scan.readers:
@@ -175,16 +182,16 @@ def regrouped(waiting: Iterable[Scan], now_ms: int) -> list[Scan]:
     return [scan for shared in alike.values() for scan in _scans(*shared, now_ms, is_backlog=True)]
 
 
-def _needs(reader: Reader, chunk: Chunk) -> bool:
+def _needs(reader: QueryReader, chunk: StandingChunk) -> bool:
     return reader.is_active and chunk.bound_ms >= max(reader.since_ms, chunk.times_ms.start)
 
 
 def _scans(
-    chunk: Chunk, readers: Iterable[Reader], now_ms: int, *, is_backlog: bool = False
-) -> list[Scan]:
+    chunk: StandingChunk, readers: Iterable[QueryReader], now_ms: int, *, is_backlog: bool = False
+) -> list[SharedScan]:
     if not (chunk.offsets and chunk.times_ms):
         return []
-    members: defaultdict[Kind, list[Reader]] = defaultdict(list)
+    members: defaultdict[Kind, list[QueryReader]] = defaultdict(list)
     for reader in readers:
         if _needs(reader, chunk):
             members[_kind(reader, chunk, now_ms, is_backlog=is_backlog)].append(reader)
@@ -192,12 +199,13 @@ def _scans(
     for kind, alike in members.items():
         size = 1 if kind == "slow" else _QUERIES_PER_SCAN
         scans += [
-            Scan(replace(chunk), alike[at : at + size], kind) for at in range(0, len(alike), size)
+            SharedScan(replace(chunk), alike[at : at + size], kind)
+            for at in range(0, len(alike), size)
         ]
     return scans
 
 
-def _kind(reader: Reader, chunk: Chunk, now_ms: int, *, is_backlog: bool) -> Kind:
+def _kind(reader: QueryReader, chunk: StandingChunk, now_ms: int, *, is_backlog: bool) -> Kind:
     if chunk.is_archived:
         return "archived"
     if reader.slow_until_ms > now_ms:

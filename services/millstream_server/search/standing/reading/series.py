@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from itertools import chain
 
 from millstream_server.runtime.rpc.access import Access
-from millstream_server.search.standing.reading.reader import Reader
-from millstream_server.search.standing.windows.grid import Grid
+from millstream_server.search.standing.reading.reader import QueryReader
+from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import (
     Gap,
     Key,
@@ -28,9 +28,9 @@ class Series:
     def __init__(self, query: StandingQuery, access: Access) -> None:
         self.query = query
         self.access = access
-        self.grid = Grid(query)
+        self.grid = BucketGrid(query)
         #: None before the first round, and if the query is invalid.
-        self.reader: Reader | None = None
+        self.reader: QueryReader | None = None
         #: The gaps of every window, such as a missing topic.
         self.problems: Sequence[Gap] = (_NOT_STARTED,)
         self.topic_warnings: list[str] = []
@@ -73,7 +73,8 @@ class Series:
 
     def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
         """Return the newest few lines of a group, the newest first."""
-        if (reader := self.reader) is None:
+        reader = self.reader
+        if reader is None:
             return []
         lines = []
         for time_ms, index, offset in reader.buckets.newest(window.start_ms, window.end_ms, key):
@@ -85,10 +86,12 @@ class Series:
         """Forget all results, and abandon the pending scans."""
         if self.reader is not None:
             self.reader.is_active = False
-        self.reader, self.problems = None, (_NOT_STARTED,)
+        self.reader = None
+        self.problems = (_NOT_STARTED,)
 
     def _between(self, start_ms: int, end_ms: int) -> Window:
-        if (reader := self.reader) is None:
+        reader = self.reader
+        if reader is None:
             return Window(start_ms, end_ms, {}, tuple(self.problems))
         if end_ms < reader.buckets.tiers[-1].start_ms:
             return Window(start_ms, end_ms, {}, (_NOT_STARTED,))

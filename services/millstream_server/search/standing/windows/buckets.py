@@ -9,7 +9,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX, Group, Key
-from millstream_server.search.standing.windows.tallies import Sample, Tallies, Tally, unpacked
+from millstream_server.search.standing.windows.tallies import (
+    GroupTally,
+    PeriodTallies,
+    SampledLine,
+    unpacked,
+)
 from millstream_server.search.statistics.partial import Partial, Plan
 
 _FAN_OUT = 4
@@ -19,18 +24,18 @@ _CACHED_GROUPS_MAX = 75_000
 _GROUP_BYTES = 150
 
 
-class Buckets:
+class TimeBuckets:
     """The tallies of the buckets that have lines."""
 
     def __init__(self, unit_ms: int, tiers: Sequence[Tier], plan: Plan | None) -> None:
         self.tiers = tiers
         self._plan = plan
         self._widths_ms = [unit_ms * _FAN_OUT**level for level in range(_LEVELS)]
-        self._buckets: dict[int, Tallies] = {}
+        self._buckets: dict[int, PeriodTallies] = {}
         self._starts_ms: list[int] = []
         self._tallies_bytes = 0
         # The sums by their width and start, and the groups of windows by their start and end.
-        self._sums: dict[tuple[int, int], Tallies] = {}
+        self._sums: dict[tuple[int, int], PeriodTallies] = {}
         self._windows: dict[tuple[int, int], tuple[dict[Key, Group], bool]] = {}
         self._cached_groups = 0
         # The buckets that have changed since the caches were last used.
@@ -41,9 +46,10 @@ class Buckets:
         """An estimate of the memory, in which the cached sums add half to the buckets."""
         return self._tallies_bytes * 3 // 2 + self._cached_groups * _GROUP_BYTES
 
-    def add(self, key: Key, tally: Tally) -> None:
+    def add(self, key: Key, tally: GroupTally) -> None:
         """Add lines that belong into one bucket."""
-        if (start_ms := bucket_of(tally.first_ms, self.tiers)) is not None:
+        start_ms = bucket_of(tally.first_ms, self.tiers)
+        if start_ms is not None:
             self._add(self._bucket(start_ms), key, tally)
             self._changed.add(start_ms)
 
@@ -52,7 +58,8 @@ class Buckets:
         self._invalidate()
         self.tiers = tiers
         for start_ms in self._starts_ms[: bisect_left(self._starts_ms, tiers[-1].start_ms)]:
-            if (target_ms := bucket_of(start_ms, tiers)) != start_ms:
+            target_ms = bucket_of(start_ms, tiers)
+            if target_ms != start_ms:
                 self._move(start_ms, target_ms)
         self._forget([span for span in self._windows if span[1] < tiers[-1].start_ms])
 
@@ -72,8 +79,9 @@ class Buckets:
     def groups(self, start_ms: int, end_ms: int) -> tuple[Mapping[Key, Group], bool]:
         """Return the groups of a window, and whether some were dropped."""
         self._invalidate()
-        if (window := self._windows.get((start_ms, end_ms))) is None:
-            total = Tallies.merged(list(self._parts(start_ms, end_ms)), self._plan)
+        window = self._windows.get((start_ms, end_ms))
+        if window is None:
+            total = PeriodTallies.merged(list(self._parts(start_ms, end_ms)), self._plan)
             groups = {key: self._group(tally) for key, tally in total.groups.items()}
             window = self._windows[start_ms, end_ms] = groups, total.is_cut
             self._cached_groups += len(groups)
@@ -83,7 +91,7 @@ class Buckets:
                 self._forget([next(iter(self._windows))])
         return window
 
-    def newest(self, start_ms: int, end_ms: int, key: Key) -> list[Sample]:
+    def newest(self, start_ms: int, end_ms: int, key: Key) -> list[SampledLine]:
         """Return the newest lines of a group in a window, the newest first."""
         self._invalidate()
         tallies = (part.groups[key] for part in self._parts(start_ms, end_ms) if key in part.groups)
@@ -97,7 +105,7 @@ class Buckets:
         for part in self._parts(self.tiers[1].start_ms, end_ms):
             yield from (each.partial for each in part.groups.values() if each.partial is not None)
 
-    def _group(self, tally: Tally) -> Group:
+    def _group(self, tally: GroupTally) -> Group:
         value: float | None = tally.count
         if self._plan is not None and tally.partial is not None:
             [result] = self._plan.results(tally.partial)
@@ -105,34 +113,39 @@ class Buckets:
         last_ms = unpacked(tally.newest[-1]).time_ms
         return Group(tally.labels, tally.count, value, tally.first_ms, last_ms)
 
-    def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[Tallies]:
+    def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[PeriodTallies]:
         """Yield the fewest buckets and sums of the lowest levels that cover a period."""
         starts_ms = self._starts_ms
-        index, stop = bisect_left(starts_ms, start_ms), bisect_left(starts_ms, end_ms)
+        index = bisect_left(starts_ms, start_ms)
+        stop = bisect_left(starts_ms, end_ms)
         while index < stop:
-            level, low_ms = 0, starts_ms[index]
+            level = 0
+            low_ms = starts_ms[index]
             for width_ms in self._widths_ms[1:levels]:
                 aligned_ms = low_ms - low_ms % width_ms
                 if aligned_ms < start_ms or aligned_ms + width_ms > end_ms:
                     break
-                level, low_ms = level + 1, aligned_ms
+                level = level + 1
+                low_ms = aligned_ms
             yield self._sum(level, low_ms) if level else self._buckets[low_ms]
             index = bisect_left(starts_ms, low_ms + self._widths_ms[level])
 
-    def _sum(self, level: int, start_ms: int) -> Tallies:
+    def _sum(self, level: int, start_ms: int) -> PeriodTallies:
         width_ms = self._widths_ms[level]
-        if (total := self._sums.get((width_ms, start_ms))) is None:
+        total = self._sums.get((width_ms, start_ms))
+        if total is None:
             parts = list(self._parts(start_ms, start_ms + width_ms, level))
-            total = self._sums[width_ms, start_ms] = Tallies.merged(parts, self._plan)
+            total = self._sums[width_ms, start_ms] = PeriodTallies.merged(parts, self._plan)
         return total
 
-    def _bucket(self, start_ms: int) -> Tallies:
-        if (bucket := self._buckets.get(start_ms)) is None:
-            bucket = self._buckets[start_ms] = Tallies()
+    def _bucket(self, start_ms: int) -> PeriodTallies:
+        bucket = self._buckets.get(start_ms)
+        if bucket is None:
+            bucket = self._buckets[start_ms] = PeriodTallies()
             insort(self._starts_ms, start_ms)
         return bucket
 
-    def _add(self, bucket: Tallies, key: Key, tally: Tally) -> None:
+    def _add(self, bucket: PeriodTallies, key: Key, tally: GroupTally) -> None:
         self._tallies_bytes -= bucket.size_bytes
         bucket.add(key, tally)
         self._tallies_bytes += bucket.size_bytes
@@ -154,7 +167,8 @@ class Buckets:
             return
         for start_ms in self._changed:
             self._drop_sums(start_ms)
-        low_ms, high_ms = min(self._changed), max(self._changed)
+        low_ms = min(self._changed)
+        high_ms = max(self._changed)
         self._forget([span for span in self._windows if span[0] <= high_ms and low_ms < span[1]])
         self._changed.clear()
 

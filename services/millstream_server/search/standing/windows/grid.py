@@ -23,7 +23,7 @@ class Tier(NamedTuple):
     width_ms: int
 
 
-class Grid:
+class BucketGrid:
     """Each width of a bucket is a multiple of the narrower widths."""
 
     def __init__(self, query: StandingQuery) -> None:

@@ -16,7 +16,7 @@ _OFFSET_BITS = 64
 _PARTITION_BITS = 24
 
 
-class Sample(NamedTuple):
+class SampledLine(NamedTuple):
     """A line in the query's partition with this index."""
 
     time_ms: int
@@ -29,13 +29,13 @@ def packed(time_ms: int, partition_index: int, offset: int) -> int:
     return (time_ms << _PARTITION_BITS | partition_index) << _OFFSET_BITS | offset
 
 
-def unpacked(sample: int) -> Sample:
+def unpacked(sample: int) -> SampledLine:
     """Reverse ``packed``."""
     rest, offset = divmod(sample, 1 << _OFFSET_BITS)
-    return Sample(*divmod(rest, 1 << _PARTITION_BITS), offset)
+    return SampledLine(*divmod(rest, 1 << _PARTITION_BITS), offset)
 
 
-class Tally(Struct, gc=False):
+class GroupTally(Struct, gc=False):
     """The lines of one group in one period."""
 
     #: The spelling that sorts first, which does not depend on the order of merges.
@@ -53,7 +53,7 @@ class Tally(Struct, gc=False):
         partial_bytes = 0 if self.partial is None else self.partial.size_bytes
         return _TALLY_BYTES + labels_bytes + partial_bytes
 
-    def merge(self, other: "Tally") -> None:
+    def merge(self, other: "GroupTally") -> None:
         """Add the lines of another tally, which stays unchanged."""
         self.labels = min(self.labels, other.labels)
         self.count += other.count
@@ -63,19 +63,19 @@ class Tally(Struct, gc=False):
             self.partial.merge(other.partial)
 
 
-class Tallies:
+class PeriodTallies:
     """The groups of one period."""
 
     __slots__ = ("groups", "is_cut", "size_bytes")
 
     def __init__(self) -> None:
-        self.groups: dict[Key, Tally] = {}
+        self.groups: dict[Key, GroupTally] = {}
         #: Some groups were dropped, so the counts are lower bounds.
         self.is_cut = False
         #: The memory of the tallies that were passed to ``add``.
         self.size_bytes = 0
 
-    def add(self, key: Key, tally: Tally) -> None:
+    def add(self, key: Key, tally: GroupTally) -> None:
         """Take ownership of a tally."""
         own = self.groups.setdefault(key, tally)
         if own is not tally:
@@ -91,12 +91,12 @@ class Tallies:
         self.size_bytes = sum(tally.size_bytes for tally in self.groups.values())
 
     @classmethod
-    def merged(cls, periods: Sequence["Tallies"], plan: Plan | None) -> "Tallies":
+    def merged(cls, periods: Sequence["PeriodTallies"], plan: Plan | None) -> "PeriodTallies":
         """Return the sum of some periods. It shares their objects, so it is valid only until one
         of them changes."""
         if len(periods) == 1:
             return periods[0]
-        parts: dict[Key, list[Tally]] = {}
+        parts: dict[Key, list[GroupTally]] = {}
         for period in periods:
             for key, tally in period.groups.items():
                 parts.setdefault(key, []).append(tally)
@@ -112,11 +112,11 @@ class Tallies:
         self.is_cut = True
 
 
-def _sum_of(tallies: list[Tally], plan: Plan | None) -> Tally:
+def _sum_of(tallies: list[GroupTally], plan: Plan | None) -> GroupTally:
     first = tallies[0]
     if len(tallies) == 1:
         return first
-    total = Tally(first.labels, 0, first.first_ms, [], None if plan is None else plan.new())
+    total = GroupTally(first.labels, 0, first.first_ms, [], None if plan is None else plan.new())
     for tally in tallies:
         total.merge(tally)
     return total

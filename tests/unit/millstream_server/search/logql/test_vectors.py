@@ -8,7 +8,7 @@ import pytest
 from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.parser import parse
 from millstream_server.search.logql.syntax.tree import Grouping
-from millstream_server.search.logql.vectors.evaluation import SAMPLES_MAX, Evaluation
+from millstream_server.search.logql.vectors.evaluation import SAMPLES_MAX, MetricEvaluator
 
 STEPS = range(3)
 SERIES = {
@@ -31,7 +31,7 @@ def evaluated(query, sampled=None, steps=STEPS):
 
     for name in SERIES:
         query = query.replace(name, f'rate({{name="{name}"}}[1m])')
-    result = asyncio.run(Evaluation(sample, steps).value_of(parse(query)))
+    result = asyncio.run(MetricEvaluator(sample, steps).value_of(parse(query)))
     if not isinstance(result, dict):
         return result
     assert all(list(samples) == sorted(samples) for samples in result.values())

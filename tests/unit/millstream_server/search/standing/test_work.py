@@ -8,7 +8,7 @@ from millstream_server.search.results.standing import collector
 from millstream_server.search.results.standing.query_count import QueryCount
 from millstream_server.search.scan import batch_columns, column_block
 from millstream_server.search.standing.reading import progress, scans
-from millstream_server.search.standing.windows.grid import Grid, bucket_of
+from millstream_server.search.standing.windows.grid import BucketGrid, bucket_of
 from millstream_server.search.standing.windows.model import StandingQuery
 from tests.fakes.standing_cluster import LATE_MS, START_MS, STEP_MS, outcome
 from tests.waiting import until
@@ -118,7 +118,7 @@ async def test_too_many_groups_cut_only_the_smallest_groups_of_that_query(
 @pytest.mark.parametrize("window_ms", [1000, 7000, 300_000, 300_001, 3_600_000, DAY_MS, 7 * DAY_MS])
 def test_windows_of_any_length_need_few_buckets_and_are_nearly_exact(window_ms):
     query = StandingQuery(topics=(), window_ms=window_ms, step_ms=STEP_MS, lookback_ms=7 * DAY_MS)
-    grid = Grid(query)
+    grid = BucketGrid(query)
     tiers = grid.tiers(START_MS - LATE_MS)
     times_ms = [
         *range(tiers[0].start_ms, START_MS, 20_000),
