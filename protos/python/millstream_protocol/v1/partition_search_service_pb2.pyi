@@ -1230,40 +1230,15 @@ Global___SampleOptions: _TypeAlias = SampleOptions  # noqa: Y015
 
 @_typing.final
 class ScannedSamples(_message.Message):
-    """The series of one scan."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    SERIES_FIELD_NUMBER: _builtins.int
-    FAILURE_FIELD_NUMBER: _builtins.int
-    failure: _builtins.str
-    """Describes a line that left the pipeline with an error. Empty on success."""
-    @_builtins.property
-    def series(self) -> _containers.RepeatedCompositeFieldContainer[Global___SampledSeries]:
-        """The series."""
-
-    def __init__(
-        self,
-        *,
-        series: _abc.Iterable[Global___SampledSeries] | None = ...,
-        failure: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "series", b"series"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___ScannedSamples: _TypeAlias = ScannedSamples  # noqa: Y015
-
-@_typing.final
-class SampledSeries(_message.Message):
-    """The states of a range function for one series. Each state summarizes the lines that lie in the same run of windows. The states are
-    stored as columns of equal length, and each function fills only the columns that it needs.
+    """The series of one scan, and the states of their range function. Each state summarizes the lines of a series that lie in the same run of
+    windows. Labels and states are stored as columns, in the order of their series, because a message for each series would take six
+    times as long. Each function fills only the columns that its states need.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    LABEL_COUNTS_FIELD_NUMBER: _builtins.int
+    STATE_COUNTS_FIELD_NUMBER: _builtins.int
     LABEL_NAMES_FIELD_NUMBER: _builtins.int
     LABEL_VALUES_FIELD_NUMBER: _builtins.int
     FIRST_WINDOWS_FIELD_NUMBER: _builtins.int
@@ -1275,9 +1250,20 @@ class SampledSeries(_message.Message):
     NANOS_FIELD_NUMBER: _builtins.int
     OFFSETS_FIELD_NUMBER: _builtins.int
     FREQUENCIES_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    failure: _builtins.str
+    """Describes a line that left the pipeline with an error. Empty on success."""
+    @_builtins.property
+    def label_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of labels of each series."""
+
+    @_builtins.property
+    def state_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of states of each series."""
+
     @_builtins.property
     def label_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The names of the labels, sorted."""
+        """The name of each label. The labels of a series are sorted."""
 
     @_builtins.property
     def label_values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1285,11 +1271,11 @@ class SampledSeries(_message.Message):
 
     @_builtins.property
     def first_windows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The index of the first window."""
+        """The index of a state's first window."""
 
     @_builtins.property
     def end_windows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The index after that of the last window."""
+        """The index after that of its last window."""
 
     @_builtins.property
     def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.float]:
@@ -1322,6 +1308,8 @@ class SampledSeries(_message.Message):
     def __init__(
         self,
         *,
+        label_counts: _abc.Iterable[_builtins.int] | None = ...,
+        state_counts: _abc.Iterable[_builtins.int] | None = ...,
         label_names: _abc.Iterable[_builtins.str] | None = ...,
         label_values: _abc.Iterable[_builtins.str] | None = ...,
         first_windows: _abc.Iterable[_builtins.int] | None = ...,
@@ -1333,14 +1321,15 @@ class SampledSeries(_message.Message):
         nanos: _abc.Iterable[_builtins.int] | None = ...,
         offsets: _abc.Iterable[_builtins.int] | None = ...,
         frequencies: _abc.Iterable[Global___ValueFrequencies] | None = ...,
+        failure: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "end_windows", b"end_windows", "first_windows", b"first_windows", "frequencies", b"frequencies", "label_names", b"label_names", "label_values", b"label_values", "nanos", b"nanos", "offsets", b"offsets", "squared_deviations", b"squared_deviations", "times_ms", b"times_ms", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "end_windows", b"end_windows", "failure", b"failure", "first_windows", b"first_windows", "frequencies", b"frequencies", "label_counts", b"label_counts", "label_names", b"label_names", "label_values", b"label_values", "nanos", b"nanos", "offsets", b"offsets", "squared_deviations", b"squared_deviations", "state_counts", b"state_counts", "times_ms", b"times_ms", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___SampledSeries: _TypeAlias = SampledSeries  # noqa: Y015
+Global___ScannedSamples: _TypeAlias = ScannedSamples  # noqa: Y015
 
 @_typing.final
 class ValueFrequencies(_message.Message):

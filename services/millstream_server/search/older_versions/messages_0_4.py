@@ -243,9 +243,9 @@ def _reducer_of(request: pb.SearchSpanRequest) -> "Reducer":
 
 def _packed_samples(samples: pb.ScannedSamples, reducer: "Reducer") -> bytes:
     """Return a map of maps, from labels and spans to states. A state is a number or an array."""
-    from millstream_server.search.results.samples.states import labels_in, states_in
+    from millstream_server.search.results.samples.states import series_in
 
-    series = {labels_in(sent): dict(states_in(sent, reducer)) for sent in samples.series}
+    series = dict(series_in(samples, reducer))
     if reducer.columns == ("frequencies",):
         for spans in series.values():
             for span, values in spans.items():
@@ -261,12 +261,12 @@ def _unpack_samples(packed: bytes, reducer: "Reducer", samples: pb.ScannedSample
 
     unpacked: dict[str, Any] = msgpack.decode(packed)
     samples.failure = unpacked["failure"]
-    for labels, spans in unpacked["series"].items():
-        if reducer.columns == ("frequencies",):
+    if reducer.columns == ("frequencies",):
+        for spans in unpacked["series"].values():
             for span, ((numbers, bins), finite_count, low, high, others) in spans.items():
                 finite = Distribution(numbers, bins)
                 spans[span] = RankedValues(finite, finite_count, low, high, others)
-        write_series(samples.series.add(), reducer, labels, spans)
+    write_series(samples, reducer, unpacked["series"])
 
 
 def _recast(message: Message, form: type[_Message]) -> _Message:

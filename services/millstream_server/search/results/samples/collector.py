@@ -84,10 +84,8 @@ class _SampleCollector(LineCollector):
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the states into a response."""
-        result = response.samples
-        result.failure = self._failure
-        for labels, spans in self._states.series.items():
-            write_series(result.series.add(), self._reducer, labels, spans)
+        response.samples.failure = self._failure
+        write_series(response.samples, self._reducer, self._states.series)
 
     def _value_of(self, processed: Processed, raw: bytes) -> float | None:
         """Return None if a line lacks the unwrapped label, or if a filter after it drops it."""

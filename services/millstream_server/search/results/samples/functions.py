@@ -20,7 +20,7 @@ _STATE_BYTES = 200
 class Reducer(NamedTuple):
     """Reduces the values of lines to one number, in any order."""
 
-    #: The columns of ``SampledSeries`` for the members of a state. A state with a single member is
+    #: The columns of ``ScannedSamples`` for the members of a state. A state with a single member is
     #: not a tuple.
     columns: tuple[str, ...]
     #: Returns the state of one line, given its value. With ``needs_time``, it is given the line's

@@ -14,7 +14,7 @@ from millstream_server.search.logql.series import Labels, Matrix
 from millstream_server.search.logql.syntax.printer import format_query
 from millstream_server.search.logql.syntax.tree import Grouping, LogQuery, RangeAggregation
 from millstream_server.search.results.samples.functions import is_additive, reducer_for
-from millstream_server.search.results.samples.states import SampleStates, labels_in, states_in
+from millstream_server.search.results.samples.states import SampleStates, series_in
 from millstream_server.search.results.samples.windows import SampleWindows, Span
 
 _STATE_BYTES_MAX = 64 << 20
@@ -66,9 +66,8 @@ class SampleTotals:
                 f"pipeline error: {sampled.failure}. "
                 'To skip such lines, end the pipeline with | __error__=""'
             )
-        for series in sampled.series:
-            labels = labels_in(series)
-            for span, state in states_in(series, self._reducer):
+        for labels, spans in series_in(sampled, self._reducer):
+            for span, state in spans.items():
                 states.add(labels, span, state)
                 if self._is_due(state):
                     yield

@@ -6,6 +6,7 @@ which five windows share.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 from typing import Any
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -44,14 +45,18 @@ class SampleStates:
 
 
 def write_series(
-    sent: pb.SampledSeries, reducer: Reducer, labels: Labels, spans: Mapping[Span, Any]
+    sent: pb.ScannedSamples, reducer: Reducer, series: Mapping[Labels, Mapping[Span, Any]]
 ) -> None:
-    """Fill an empty message with the states of a series."""
-    sent.label_names.extend([name for name, _ in labels])
-    sent.label_values.extend([text for _, text in labels])
-    sent.first_windows.extend([first for first, _ in spans])
-    sent.end_windows.extend([end for _, end in spans])
-    states = spans.values()
+    """Fill the columns of a scan's result."""
+    if not series:
+        return
+    sent.label_counts.extend(map(len, series))
+    sent.state_counts.extend(map(len, series.values()))
+    sent.label_names.extend([name for labels in series for name, _ in labels])
+    sent.label_values.extend([text for labels in series for _, text in labels])
+    sent.first_windows.extend([first for spans in series.values() for first, _ in spans])
+    sent.end_windows.extend([end for spans in series.values() for _, end in spans])
+    states = [state for spans in series.values() for state in spans.values()]
     if reducer.columns == ("frequencies",):
         sent.frequencies.extend(map(RankedValues.to_proto, states))
     elif reducer.columns == ("values",):
@@ -61,13 +66,10 @@ def write_series(
             getattr(sent, name).extend(column)
 
 
-def labels_in(sent: pb.SampledSeries) -> Labels:
-    """Return the labels of a series that a scan has sent."""
-    return tuple(zip(sent.label_names, sent.label_values, strict=True))
-
-
-def states_in(sent: pb.SampledSeries, reducer: Reducer) -> Iterator[tuple[Span, Any]]:
-    """Return the spans and the states of a series that a scan has sent."""
+def series_in(
+    sent: pb.ScannedSamples, reducer: Reducer
+) -> Iterator[tuple[Labels, dict[Span, Any]]]:
+    """Yield the labels and the states of each series in a scan's result."""
     states: Iterable[Any]
     if reducer.columns == ("frequencies",):
         states = map(RankedValues.from_proto, sent.frequencies)
@@ -75,4 +77,7 @@ def states_in(sent: pb.SampledSeries, reducer: Reducer) -> Iterator[tuple[Span, 
         states = sent.values
     else:
         states = zip(*[getattr(sent, name) for name in reducer.columns], strict=True)
-    return zip(zip(sent.first_windows, sent.end_windows, strict=True), states, strict=True)
+    labels = zip(sent.label_names, sent.label_values, strict=True)
+    spans = zip(zip(sent.first_windows, sent.end_windows, strict=True), states, strict=True)
+    for label_count, state_count in zip(sent.label_counts, sent.state_counts, strict=True):
+        yield tuple(islice(labels, label_count)), dict(islice(spans, state_count))
