@@ -247,8 +247,7 @@ async def test_an_outage_delays_only_the_alert_windows_that_reach_into_the_archi
     now_ms = NOW_MS // 60_000 * 60_000 + 600_000
     await publish(evicted.leader, lines(b"request failed", time_ms=now_ms - 1))
     evicted.store.faults.down = True
-    with evicted.leader.app._servicer._searches.admitted() as context:
-        queries = StandingQueries(context)
+    queries = StandingQueries(evicted.leader.app.search.context)
     query = partial(StandingQuery, topics=("logs",), query="request", step_ms=1000)
     short = queries.put("short", query(window_ms=60_000), Caller("", ""))
     long = queries.put("long", query(window_ms=900_000), Caller("", ""))

@@ -6,7 +6,6 @@ import signal
 import pytest
 
 from millstream.v1 import broker_service_pb2 as broker_pb
-from millstream_server.broker.app import BrokerApp
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -39,17 +38,11 @@ class Rule:
 
 
 @pytest.fixture
-async def rule(start_broker, monkeypatch):
-    contexts, original = [], BrokerApp._search_context
-
-    def recorded(*arguments):
-        contexts.append(original(*arguments))
-        return contexts[-1]
-
-    monkeypatch.setattr(BrokerApp, "_search_context", recorded)
+async def rule(start_broker):
     node = await start_broker(config=with_config(search_workers=1, search_chunk_bytes=8192))
     await node.lead("logs", **KEPT)
-    yield (rule := Rule(node, contexts[0]))
+    rule = Rule(node, node.app.search.context)
+    yield rule
     await rule.queries.close()
 
 
