@@ -1,8 +1,15 @@
-"""`Search`: finds and counts records where they are stored.
+"""Finds and counts log lines where they are stored. docs/design/logs.md follows one search.
 
-The broker that receives the call admits it (``service``) and runs it (``search``). It asks the
-leaders to scan *chunks*, which are ranges of offsets (``leaders``), and merges their hits by time
-(``merge``). A leader passes each chunk to a ``worker``, which scans it (``scanning``) for the
-query (``language``). ``totals`` merges counts and ``statistics``, and ``diagnosis`` explains a
-query that cannot work. ``context`` declares what this package needs from the broker.
+In the order in which a search passes through them:
+
+- ``service`` admits the call `Search`. ``list_fields``, ``list_patterns``, ``loki`` and
+  ``standing`` (for alerts) are the other ways in.
+- ``language`` and ``logql`` parse queries.
+- ``gather`` runs a search: it asks the leaders to scan *chunks*, which are ranges of offsets, and
+  sorts their hits by time.
+- ``broker`` is the leader's side, which locates a chunk and passes it to one of its ``workers``.
+- ``worker`` is that process, and ``scan`` reads and filters the records in it.
+- ``results`` has one module or package for each kind of result, such as hits or counts.
+  ``statistics`` has the sums, percentiles and distinct values that several kinds share.
+- ``older_versions`` serves brokers of earlier releases during an upgrade.
 """

@@ -260,8 +260,6 @@ class SearchSpanRequest(_message.Message):
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     IS_ARCHIVED_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
-    FOR_ERASURE_FIELD_NUMBER: _builtins.int
-    PIECES_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     LOGQL_FIELD_NUMBER: _builtins.int
     ERASURE_FIELD_NUMBER: _builtins.int
@@ -304,8 +302,6 @@ class SearchSpanRequest(_message.Message):
     """The caller knows that the chunk is only in the archive. Otherwise, the leader returns such offsets as remaining, without waiting."""
     is_urgent: _builtins.bool
     """Alerts wait for this scan, so it must not queue behind searches."""
-    for_erasure: _builtins.bool
-    """Selects `erasure_matches`, with `query` in the form of `erasure_plan`."""
     query: _builtins.str
     """As in `SearchRequest`."""
     logql: _builtins.str
@@ -313,10 +309,6 @@ class SearchSpanRequest(_message.Message):
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
-
-    @_builtins.property
-    def pieces(self) -> Global___PieceListing:
-        """With `for_erasure`: selects `split_pieces`."""
 
     @_builtins.property
     def erasure(self) -> Global___ErasureFilter:
@@ -388,8 +380,6 @@ class SearchSpanRequest(_message.Message):
         needs_few_hits: _builtins.bool = ...,
         is_archived: _builtins.bool = ...,
         is_urgent: _builtins.bool = ...,
-        for_erasure: _builtins.bool = ...,
-        pieces: Global___PieceListing | None = ...,
         query: _builtins.str = ...,
         logql: _builtins.str = ...,
         erasure: Global___ErasureFilter | None = ...,
@@ -405,9 +395,9 @@ class SearchSpanRequest(_message.Message):
         erasure_matches: Global___ErasureMatchOptions | None = ...,
         split_pieces: Global___PieceListing | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "pieces", b"pieces", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "for_erasure", b"for_erasure", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "pieces", b"pieces", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -445,9 +435,6 @@ class SearchSpanResponse(_message.Message):
     PROBES_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
     ARCHIVE_FAILURE_FIELD_NUMBER: _builtins.int
-    MATCHED_FIELD_NUMBER: _builtins.int
-    FURTHER_FIELD_NUMBER: _builtins.int
-    PIECES_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
@@ -489,18 +476,6 @@ class SearchSpanResponse(_message.Message):
     @_builtins.property
     def probes(self) -> Global___ProbeResults:
         """The outcome of the probes."""
-
-    @_builtins.property
-    def matched(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
-        """The result for `SearchSpanRequest.for_erasure`."""
-
-    @_builtins.property
-    def further(self) -> _containers.RepeatedCompositeFieldContainer[Global___MatchedRun]:
-        """The records that only an erasure with `anywhere` would match."""
-
-    @_builtins.property
-    def pieces(self) -> _containers.RepeatedCompositeFieldContainer[Global___LinePiece]:
-        """The result for `SearchSpanRequest.pieces`."""
 
     @_builtins.property
     def counts(self) -> Global___ScannedCounts:
@@ -548,9 +523,6 @@ class SearchSpanResponse(_message.Message):
         probes: Global___ProbeResults | None = ...,
         has_matches: _builtins.bool = ...,
         archive_failure: _builtins.str = ...,
-        matched: _abc.Iterable[Global___MatchedRun] | None = ...,
-        further: _abc.Iterable[Global___MatchedRun] | None = ...,
-        pieces: _abc.Iterable[Global___LinePiece] | None = ...,
         counts: Global___ScannedCounts | None = ...,
         fields: Global___ScannedFields | None = ...,
         signatures: Global___ScannedSignatures | None = ...,
@@ -562,7 +534,7 @@ class SearchSpanResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "further", b"further", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "matched", b"matched", "message", b"message", "pieces", b"pieces", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["counts", "fields", "signatures", "standing", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015

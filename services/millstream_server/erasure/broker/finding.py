@@ -33,7 +33,6 @@ from millstream_server.erasure.rules.offsets import (
 )
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.search.broker.partition_search import PartitionSearch
-from millstream_server.search.language.erasure_query import erasure_plan
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import StorageError
@@ -60,12 +59,15 @@ class Wanted(NamedTuple):
     #: If set, the scan reads only these ascending ranges.
     offsets: Sequence[range] | None = None
 
-    @property
-    def plan(self) -> str:
-        """The query for the workers."""
-        if self.pieces is not None:
-            return _PIECES_QUERY
-        return erasure_plan(self.query, anywhere=self.anywhere)
+    def ask(self, request: pb.SearchSpanRequest) -> None:
+        """Set the filter and the kind of result in the request for a scan."""
+        if self.pieces is None:
+            request.erasure.query = self.query
+            request.erasure.anywhere = self.anywhere
+            request.erasure_matches.SetInParent()
+        else:
+            request.query = _PIECES_QUERY
+            request.split_pieces.CopyFrom(self.pieces)
 
     def __repr__(self) -> str:
         """Keep the query out of tracebacks and logs."""
@@ -105,24 +107,22 @@ class _PartitionScans:
                 partition=self._key.partition,
                 start_offset=start,
                 end_offset=end,
-                query=wanted.plan,
                 since_ms=wanted.since_ms,
                 until_ms=wanted.until_ms,
                 hits_max=wanted.samples_max - len(self._sampled),
                 bytes_max=_SAMPLE_BYTES,
                 is_archived=True,
-                for_erasure=True,
-                pieces=wanted.pieces,
             )
+            wanted.ask(request)
             self._check(response := await step(request))
             pending += ((rest.start_offset, rest.end_offset) for rest in response.remaining[::-1])
             samples = [hit for hit in response.hits if hit.record.offset not in self._sampled]
             self._sampled.update(hit.record.offset for hit in samples)
             yield Found(
-                _runs_of(response.matched),
+                _runs_of(response.erasure_matches.matched),
                 samples,
-                further=_runs_of(response.further),
-                pieces=response.pieces,
+                further=_runs_of(response.erasure_matches.further),
+                pieces=response.split_pieces.pieces,
             )
 
     def _check(self, response: pb.SearchSpanResponse) -> None:

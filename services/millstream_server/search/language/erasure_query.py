@@ -19,7 +19,6 @@ from millstream_server.logs.line.fields import STREAM_HEADER, Line
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
 from millstream_server.sealing.columns.cells import Table, Verdict
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
-from millstream_server.search.language.plans import ERASURE_PREFIX
 from millstream_server.search.language.requirements import Required
 from millstream_server.search.language.terms import AllOf, AnyOf, Condition, Not, Term
 
@@ -106,12 +105,6 @@ class ErasureQuery:
     def conditions(self) -> Iterator[Condition]:
         """Yield the conditions on fields."""
         return self._term.conditions()
-
-
-def erasure_plan(query: str, *, anywhere: bool) -> str:
-    """Return the text that makes a scan use an ``ErasureQuery``."""
-    reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
-    return f"{ERASURE_PREFIX}{reach.name} {query}"
 
 
 def has_vacuous_term(query: str) -> bool:

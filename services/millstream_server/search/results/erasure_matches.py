@@ -24,7 +24,6 @@ class ErasureMatchCollector(LineCollector):
         super().__init__(term)
         assert isinstance(term, ErasureQuery)
         self._query = term
-        self._is_untyped = request.for_erasure
         self._samples = HitCollector(request, term)
         self._samples.is_full = not request.hits_max
         self._runs: list[pb.MatchedRun] = []
@@ -55,6 +54,5 @@ class ErasureMatchCollector(LineCollector):
         samples = pb.SearchSpanResponse()
         self._samples.write(samples)
         response.hits.extend(samples.hits)
-        result = response if self._is_untyped else response.erasure_matches
-        result.matched.extend(self._runs)
-        result.further.extend(self._further)
+        response.erasure_matches.matched.extend(self._runs)
+        response.erasure_matches.further.extend(self._further)

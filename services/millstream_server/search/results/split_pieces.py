@@ -21,8 +21,7 @@ class SplitPieceCollector(LineCollector):
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
         self._partition = request.partition
-        self._with_content = request.split_pieces.with_content or request.pieces.with_content
-        self._is_untyped = request.for_erasure
+        self._with_content = request.split_pieces.with_content
         self._pieces: list[pb.LinePiece] = []
         self._content_bytes = 0
 
@@ -50,8 +49,7 @@ class SplitPieceCollector(LineCollector):
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the pieces into a response."""
-        result = response if self._is_untyped else response.split_pieces
-        result.pieces.extend(self._pieces)
+        response.split_pieces.pieces.extend(self._pieces)
 
 
 def examine_split_lines(task: pb.ScanTask) -> pb.SplitLineFindings:

@@ -137,6 +137,4 @@ KINDS = {
 
 def kind_of(request: pb.SearchSpanRequest) -> ResultKind:
     """Return the kind of result that a request selects. The default is hits."""
-    if request.for_erasure:
-        return KINDS["split_pieces" if request.HasField("pieces") else "erasure_matches"]
     return KINDS[request.WhichOneof("kind") or "hits"]

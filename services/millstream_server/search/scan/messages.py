@@ -4,7 +4,6 @@ from typing import Literal, NamedTuple
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.language.plans import ERASURE_PREFIX
 
 #: The value of ``SearchSpanResponse.scan_version``.
 SCAN_VERSION = 2
@@ -23,9 +22,6 @@ class ScanFilter(NamedTuple):
 
 def filter_of(request: pb.SearchSpanRequest) -> ScanFilter:
     """Return the filter of a scan."""
-    if request.for_erasure and not request.HasField("pieces"):
-        reach, _, query = request.query.removeprefix(ERASURE_PREFIX).partition(" ")
-        return ScanFilter(query, "erasure", reach == "ANYWHERE")
     match request.WhichOneof("filter"):
         case "logql":
             return ScanFilter(request.logql, "logql")

@@ -7,9 +7,10 @@ from millstream_server.logs.line.fields import Line
 from millstream_server.search.language.erasure_query import (
     ErasureQuery,
     LineContent,
-    erasure_plan,
 )
-from millstream_server.search.language.parser import QueryError, parse_query
+from millstream_server.search.language.parser import QueryError
+from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.messages import filter_of
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch, stored_kafka_batch
@@ -106,6 +107,6 @@ def test_a_condition_that_a_search_finds_in_one_piece_matches_the_line():
     assert erasure.holds_for(erasure.reaches_in("logs", pieces), erasure.reach)
 
 
-def test_a_client_cannot_send_a_plan_as_a_search():
+def test_the_text_of_a_search_cannot_select_an_erasure():
     with pytest.raises(QueryError):
-        parse_query(erasure_plan("jdoeville", anywhere=True))
+        compiled(filter_of(pb.SearchSpanRequest(query=") erasure ANYWHERE jdoeville")))

@@ -1,1 +1,0 @@
-"""Holds and ranks the groups of a count in bounded memory, for ``totals``."""
