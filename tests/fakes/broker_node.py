@@ -80,9 +80,8 @@ class BrokerNode:
         await registration.on_registered(epoch)
         self.app.attach(self.view, open_authorizer(self.view))
         self.app.register(self._table)
-        OtlpReceiver(self.registry, self._table.refused).accept_logs(
-            self._table, self.app.line_store, self.app.counters, "otlp-logs", "{service.name}"
-        )
+        otlp = OtlpReceiver(self.registry, self._table.refused, "otlp-logs", "{service.name}")
+        otlp.accept(self._table, self.app.line_store, self.app.counters)
         await self.server.start()
         self.metadata.register(self.node_id, self.port, epoch)
         await self.app.start()

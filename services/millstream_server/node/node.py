@@ -502,10 +502,7 @@ class Node:
             if role is not None:
                 role.register(server.table)
         if (broker := self._broker) is not None:
-            topic = self._config.otlp_logs_topic
-            key = self._config.otlp_logs_key
-            ports.otlp.accept_logs(server.table, broker.line_store, broker.counters, topic, key)
-            ports.lines.accept(server.table, broker.line_store, broker.counters)
+            ports.log_receivers.accept(server.table, broker.line_store, broker.counters)
         self._services = list(server.table.services)
         if self._config.admin_listener:
             host, port = split_address(self._config.admin_listener)
@@ -599,7 +596,7 @@ class Node:
             await self._metadata.stop()
         if self._ports is not None and self._ports.grpc is not None:
             await self._ports.grpc.stop(_GRACE_S)
-            self._ports.lines.close()
+            self._ports.log_receivers.close()
 
 
 __all__ = ["DataFolderError", "Node", "NodeStartError"]

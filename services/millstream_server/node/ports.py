@@ -11,7 +11,6 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
-from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -111,8 +110,7 @@ class Ports:
         self._metrics = metrics
         self._budget = budget
         self._refused = RefusedPeers(metrics)
-        self.otlp = OtlpReceiver(metrics, self._refused)
-        self.lines = LogReceivers(metrics)
+        self.log_receivers = LogReceivers(config, metrics, self._refused)
         #: Serves the gRPC ports of all listeners; None until the first of them is bound.
         self.grpc: GrpcServer | None = None
         self.kafka: list[KafkaServer] = []
@@ -156,10 +154,9 @@ class Ports:
                 self.named.append(NamedListener(listener.name, *grpc, *kafka))
         if self._config.receives_syslog:
             self._bind_syslog()
-        self.lines.register(server.table)
-        self.otlp.register(server.table)
+        self.log_receivers.register(server.table)
         loki_service.register_unserved(server.table)
-        server.on_failed = self.otlp.note_failure
+        server.on_failed = self.log_receivers.note_failure
         if self.kafka:
             from millstream_server.kafka.port.server import KafkaMetrics
 
@@ -224,7 +221,7 @@ class Ports:
         return WebFront(
             config.cors_allowed_origins,
             self._refused.note_connection,
-            routes=[*queries, *self.lines.routes, *self.otlp.routes],
+            routes=[*queries, *self.log_receivers.routes],
             console=console,
         )
 

@@ -18,7 +18,7 @@ from millstream.transport.frames import DATA, END_STREAM, ErrorCode, frame, rese
 from millstream.transport.messages import MessageFault, prefix
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
+from millstream_server.node.config import NodeConfig
 from millstream_server.node.log_receivers import LogReceivers
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
@@ -90,9 +90,8 @@ def check_grpc_port(data: bytes) -> None:
     async def serve() -> None:
         callers, gate = Callers("test"), _Gate()
         table = CallTable()
-        otlp = OtlpReceiver(CollectorRegistry(), table.refused)
-        lines = LogReceivers(CollectorRegistry())
-        web = WebFront([_ORIGIN.decode()], _ignore, routes=[*lines.routes, *otlp.routes])
+        receivers = LogReceivers(NodeConfig(), CollectorRegistry(), table.refused)
+        web = WebFront([_ORIGIN.decode()], _ignore, routes=receivers.routes)
         server = make_server(_ignore, web, TimeBudget(lambda: 0.0, lambda: 0.0), callers, table)
         table.add_server(server, callers)
         table.gate = gate
@@ -100,8 +99,7 @@ def check_grpc_port(data: bytes) -> None:
         health.set("ready", serving=True)
         table.add(HEALTH_SERVICE, health)
         table.add(_SECURITY_SERVICE, None)
-        lines.register(table)
-        otlp.register(table)
+        receivers.register(table)
         server.require_login(partial(screen, table, callers))
         connection = server._new_connection()
         wire = Wire(connection)

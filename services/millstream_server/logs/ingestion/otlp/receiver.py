@@ -67,22 +67,26 @@ _RETRIED_CODES = frozenset(
 
 
 class OtlpReceiver:
-    """Receives OTLP on all listeners of a node."""
+    """Receives OTLP on all listeners of a node. Implements ``ProtocolReceiver``."""
 
-    def __init__(self, registry: CollectorRegistry, refused: RefusedPeers) -> None:
+    def __init__(
+        self, registry: CollectorRegistry, refused: RefusedPeers, topic: str, key: str
+    ) -> None:
+        """``topic`` and ``key`` are templates."""
+        self._topic = topic
+        self._key = key
         self._rejections = RejectionReports(registry, refused)
         self.routes = routes_of(METHODS, self._rejections)
 
     def register(self, table: CallTable) -> None:
-        """Reject the exports of every signal, until ``accept_logs`` is called."""
+        """Reject the exports of every signal, until ``accept`` is called."""
         for service, row, message in _SIGNALS:
             table.add_unserved(service, row, message)
 
-    def accept_logs(
-        self, table: CallTable, store: LineStore, counters: ApiCounters, topic: str, key: str
-    ) -> None:
-        """Store exported logs. ``topic`` and ``key`` are templates."""
-        table.add(OTLP_LOGS_SERVICE, LogExports(store, self._rejections, topic, key), counters)
+    def accept(self, table: CallTable, store: LineStore, counters: ApiCounters) -> None:
+        """Store exported logs."""
+        servicer = LogExports(store, self._rejections, self._topic, self._key)
+        table.add(OTLP_LOGS_SERVICE, servicer, counters)
 
     def note_failure(self, peer: str, method: str, code: grpc.StatusCode, details: str) -> None:
         """Report a failed gRPC call if it is an export that will not be retried."""

@@ -23,7 +23,7 @@ def test_each_reason_for_a_rejection_is_logged_once_a_minute() -> None:
 
 def test_a_failed_call_is_logged_only_if_it_is_an_export_that_will_not_be_retried() -> None:
     registry = CollectorRegistry()
-    receiver = OtlpReceiver(registry, RefusedPeers(registry))
+    receiver = OtlpReceiver(registry, RefusedPeers(registry), topic="logs", key="")
     with capture_logs() as lines:
         receiver.note_failure("peer", LOGS_METHOD, grpc.StatusCode.UNAVAILABLE, "no leader")
         receiver.note_failure("peer", "/other.Service/Method", grpc.StatusCode.NOT_FOUND, "other")

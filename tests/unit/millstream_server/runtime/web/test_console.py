@@ -71,7 +71,7 @@ class Port:
     def __init__(self, console):
         self.refused = []
         registry = CollectorRegistry()
-        routes = OtlpReceiver(registry, RefusedPeers(registry)).routes
+        routes = OtlpReceiver(registry, RefusedPeers(registry), topic="logs", key="").routes
         front = WebFront(["https://app.example"], self._note, routes=routes, console=console)
         self.server = Server(on_refused=self._note, web=front)
         self.server.require_login(partial(screen, CallTable(self.server), Callers()))
