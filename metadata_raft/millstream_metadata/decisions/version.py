@@ -4,6 +4,9 @@ The *members* of a cluster are all voters, learners and registered nodes, includ
 are down or fenced. A member's report counts only while its connection to the active controller is
 open, because a node that has stopped may return with an older release. Reports are never stored, so
 they add nothing to the log or to snapshots that an older node would drop.
+
+Voters of 0.2.0 would skip an unknown command instead of exiting. The entry of a raise therefore
+starts with a zero byte that they cannot parse. They exit even if the raise is rejected.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

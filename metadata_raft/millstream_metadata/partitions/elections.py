@@ -6,6 +6,9 @@ change increments the partition epoch, and a change of leader also increments th
 
 The terms ISR, ELR and LastKnownELR are those of KIP-966 (invariants 5 to 7). A replica in the ISR
 or the ELR is known to hold every acknowledged record.
+
+A leader that is elected from the ELR starts with all available ELR members in its ISR. One of them
+may be a former leader that still serves clients, so the high watermark must wait for it.
 """
 
 from collections.abc import Mapping

@@ -5,6 +5,10 @@ Everything here runs on the event loop. An incoming message is decoded and valid
 ``Events``. An outgoing message waits in a bounded queue for its voter, and is encoded when it is
 sent. The queue is cleared when the connection breaks: Raft sends lost messages again, but PySyncObj
 cannot handle late or duplicate messages.
+
+A node's log may be too old to name the current leader, so it accepts streams from any metadata node
+of its cluster. Both nodes must have the same initial voters, because a node that was formatted
+without ``--join`` has an unrelated log.
 """
 
 import asyncio

@@ -7,6 +7,11 @@ that it sees, and shortens them again when a leader's messages show that they ar
 Two other causes of new terms must not delay a failover. A crash closes connections, which load does
 not, so the voter then calls ``reset``. Without a quorum, messages are missing rather than late, so
 a term counts only if the voter has received messages from a leader or a majority in it.
+
+A deposed leader waits for a whole timeout before it stands again. There is no pre-vote, so a
+candidate's higher term deposes a leader that is still running. For that reason, a voter ignores
+vote requests only for the configured timeout after a heartbeat: a longer time would just delay the
+successor.
 """
 
 from millstream_raft.raft_config import RaftConfig

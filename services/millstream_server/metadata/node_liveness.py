@@ -4,6 +4,9 @@ Session deadlines are measured by this node's monotonic clock, but only a commit
 session (invariants 1a and 3: controller epochs and node sessions). A heartbeat is answered after a
 round trip to the quorum that began after its receipt; heartbeats received close together share a
 round.
+
+A drained broker is fenced before its session expires only if its own image showed that it led no
+partition. It could otherwise still respond as a leader, with an outdated end offset.
 """
 
 import asyncio

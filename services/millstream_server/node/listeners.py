@@ -3,6 +3,11 @@
 A listener has a gRPC port, a Kafka port or both, and one set of security settings for them. The
 *first listener* is the first entry of ``listeners``. Only it accepts other nodes, and its name is
 never sent to them, so it may have none. ``listener_checks`` rejects unsafe combinations.
+
+Only the first listener accepts requests to add or move a voter, because the controller connects to
+the given address as a node. In the metadata, the first listener has the empty name, and uses the
+fields that earlier releases know. Below metadata version 4, the controller keeps the other
+listeners in the node's session, and stores them once the version is raised.
 """
 
 from collections.abc import Callable, Collection, Mapping

@@ -2,6 +2,9 @@
 
 After it starts, a broker is ready only when its replicas have rejoined their ISRs. Before it stops,
 enough other replicas should be in each ISR to satisfy ``min.insync.replicas``.
+
+A stopping broker also waits until it has left the ISR of every partition that has a leader. As a
+former leader, it could otherwise return an outdated end offset.
 """
 
 from collections.abc import Mapping

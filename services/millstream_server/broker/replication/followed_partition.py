@@ -8,6 +8,11 @@ the round, and the next round starts from the log end offset. The phases are::
     RESTING     no round is active: waiting for a session, a retry, sealing or pending disk work
     BEGUN       the round's ``begin`` has been sent or is about to be; its pushes are accepted
     TRUNCATING  the log is being truncated
+
+A new replica may hold records whose marker the current leader has removed by compaction. So if a
+merged batch arrives while a transaction from before this leader epoch or this broker's restart is
+open, the follower truncates to the start of that transaction. If that start was deleted, or another
+transaction would reopen, it discards the whole log.
 """
 
 import enum

@@ -2,6 +2,10 @@
 
 All code runs on the event loop, and none of it uses gRPC. The session's two streams pass the
 follower's positions and credit to ``handle``, and get the messages to send from ``next_message``.
+
+If one of the two streams closes, so does the other, and the leader ignores reports from earlier
+sessions. If a follower learns of a leader epoch before the leader does, the leader holds its
+request for up to a second, which avoids thousands of retries.
 """
 
 import asyncio

@@ -3,6 +3,9 @@
 A consumer commits the offset after the last record that it has processed. If only markers and
 aborted records follow, the committed offset stays below the log end offset, and the group would
 appear to fall further behind every second.
+
+The markers and aborted records directly after a committed offset stop counting as lag once that
+offset has been unchanged for 10 s. The records of open transactions do count as lag.
 """
 
 import asyncio

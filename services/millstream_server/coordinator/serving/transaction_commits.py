@@ -1,5 +1,10 @@
 """Connects groups to transactions: commits join their transaction, and `PendingOffsetsService`
-receives the outcomes."""
+receives the outcomes.
+
+A former owner of a transactional id could still confirm that a group belongs to a transaction that
+has ended. A group's coordinator therefore accepts an outcome only once its image is as new as the
+sender's, so that its later joins reach the current owner.
+"""
 
 from collections.abc import Awaitable, Callable
 from functools import partial

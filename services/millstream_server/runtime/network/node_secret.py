@@ -2,6 +2,9 @@
 
 Every call of a node carries a *proof*: its id and an HMAC of that id. Anyone who can read the
 traffic can reuse a proof, so this protects against clients, but not against eavesdroppers.
+
+If no listener has authentication, a node sends its proof without demanding one from others, so that
+a rolling restart can add the secret.
 """
 
 import hmac

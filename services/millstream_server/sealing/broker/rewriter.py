@@ -4,6 +4,9 @@ For example, to seal a rolled segment, a thread begins the rewrite, the worker w
 file and its index, the thread opens the result, and the writer thread swaps it into the log. The
 old and the new files exist together for a while, so the free space is checked before and during the
 job.
+
+While disk space is short, a sealed segment that is larger than its sources is discarded, unless the
+topic stays within half of its share of the disk, and one and a half times the reserve stays free.
 """
 
 import asyncio

@@ -21,6 +21,9 @@ A corrupt log is truncated at the corruption only when an operator requests it. 
 verifies the whole log, including its Parquet files, so a log whose files were restored loses
 nothing. The truncated files are kept in a ``DamagedFolder``. Corrupt records that are archived are
 evicted instead, so the log never ends below its archive.
+
+A new log start offset becomes durable immediately, so a crash can leave a log that ends below it.
+Recovery then starts an empty log at that offset (KAFKA-9491).
 """
 
 import sys

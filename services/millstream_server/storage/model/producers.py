@@ -22,6 +22,9 @@ A producer's first transactional batch opens a transaction, and its next marker 
 transaction is open, a batch without the transactional attribute or with a higher epoch is
 TRANSACTION_OPEN. A marker has no sequence number. If it has a higher epoch, the producer is left
 without batches, and its next batch is checked like that of an unknown producer.
+
+A log remembers an idle producer for one day. A forward jump of the clock can shorten that time only
+if all of the producer's records have been deleted or compacted.
 """
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence

@@ -6,6 +6,8 @@ kernel reports write-back errors only to descriptors that are open at that time.
 
 Connections may use up all remaining descriptors. Some are therefore reserved for syncing folders,
 because a sync that cannot open its folder would take the directory offline (invariant 32).
+
+A node lets segments use at most a quarter of its file descriptors, and at most 4,000.
 """
 
 import errno

@@ -11,6 +11,8 @@ every start. So while a group has no committed offsets, added partitions only st
 Offset 0 is then provisional. Millstream's SDKs start there, and Kafka's clients see no offset, as
 in Kafka. The provisional offsets are committed if the group commits within a grace period. They are
 dropped after that period, or when the last member leaves on purpose.
+
+The grace period is ``max.poll.interval.ms`` plus ten minutes.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,4 +1,10 @@
-"""The offsets that a group has in transactions whose outcome has not arrived yet."""
+"""The offsets that a group has in transactions whose outcome has not arrived yet.
+
+If two Kafka transactions commit an offset for one partition, the offset that was added last wins. A
+pending offset keeps both the committed offset and the group from expiring. If an unclean election
+truncates the log that the group reads, a pending offset moves back to the log end offset. If such
+an election loses the outcome, the producer's next outcome discards the offset.
+"""
 
 from collections.abc import Collection, Mapping
 
