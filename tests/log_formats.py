@@ -4,7 +4,7 @@ import json
 from datetime import UTC
 
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.layers import LAYERS_MAX, unwrap
 from millstream_server.logs.line.line_time import line_time_ns
@@ -29,11 +29,11 @@ WRAPPERS = {
 
 def check_line(data: bytes) -> None:
     """Run every parser of a line. No input may raise an exception."""
-    line = Line("logs", None, data, ())
+    line = ParsedLine("logs", None, data, ())
     interpret(line, SAMPLE_SECOND * 1000).SerializeToString()
     assert len(line.layers) <= LAYERS_MAX
     assert all(isinstance(text, str) for text in line.texts())
-    for field in map(Field, ["message", "level", *sorted(line.names())[:8]]):
+    for field in map(LineField, ["message", "level", *sorted(line.names())[:8]]):
         assert set(field.shown_texts(line)) <= set(field.texts(line))
     text = data.decode("utf-8", "replace")
     unwrap(text)

@@ -36,7 +36,17 @@ TOP_LEVEL_FILES = {
     "conftest.py",
 }
 BLOB_BYTES_MAX = 512 * 1024
-BINARY_OR_GENERATED = {".bin", ".binpb", ".db", ".segment", ".png", ".json", ".gz", ".tgz"}
+BINARY_OR_GENERATED = {
+    ".bin",
+    ".binpb",
+    ".db",
+    ".msgpack",
+    ".segment",
+    ".png",
+    ".json",
+    ".gz",
+    ".tgz",
+}
 FORBIDDEN_NAMES = {"utils", "util", "common", "manager", "helpers", "misc"}
 IMPORT_ROOTS = (
     "millstream",
@@ -47,7 +57,7 @@ IMPORT_ROOTS = (
     "tools",
 )
 # The top of a tool holds both its entry point and the modules that its packages share.
-ROOTS_WITH_PACKAGE_CIRCLES = {"tools", "millstream_metadata"}
+ROOTS_WITH_PACKAGE_CIRCLES = {"tools"}
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"\]\(([^():\s]+)\)")
 PAGE_NAME = re.compile(r"(?<![\w/.:-])[\w/.-]*\w\.md\b(?:#[\w-]+)?")

@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX as REMEMBERED_TOPICS_MAX
-from millstream_metadata.backup_state import BackupState as BackupState
 from millstream_metadata.image import Image, NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import backup_metadata_pb2 as pb

@@ -25,7 +25,7 @@ from millstream_metadata.metadata_version import (
     FIRST_VERSION,
     TRANSACTIONS_VERSION,
 )
-from millstream_metadata.security.state import SecurityState
+from millstream_metadata.security_state import SecurityState
 
 OFFSETS_TOPIC = "__consumer_offsets"
 TRANSACTIONS_TOPIC = "__transaction_state"

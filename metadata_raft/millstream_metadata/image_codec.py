@@ -36,8 +36,8 @@ from millstream_metadata.image import (
     shape_of,
 )
 from millstream_metadata.metadata_version import FIRST_VERSION, check_supported
-from millstream_metadata.security.records import changed, snapshot_of
-from millstream_metadata.security.state import SecurityState
+from millstream_metadata.security_records import changed, snapshot_of
+from millstream_metadata.security_state import SecurityState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 # Starts every snapshot above metadata version 1. Releases up to 0.2.0 do not check the version, so

@@ -19,7 +19,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 8 (release 0.4.0) adds the archive: its id, the pointers to the partitions' manifests, and
   the tombstones of deleted topics.
 - Version 9 (release 0.4.0) adds backups, restores and erasures, with the topic ``__erasures``.
-- Version 10 (release 0.5.0) adds ACLs for ``@logs``, and the log topics of each node.
+- Version 10 (release 0.5.0) adds ACLs for ``@logs``, the log topics of each node, and the typed
+  messages of `SearchSpan`.
 """
 
 from collections.abc import Mapping

@@ -8,7 +8,7 @@ import pytest
 
 from millstream import Producer
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.backup.rounds import round as rounds
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.cli.main import main
@@ -114,7 +114,7 @@ def test_the_next_run_continues_an_interrupted_copy(native, large, tmp_path, mon
     async def save_and_fail(self, backups):
         await save(self, backups)
         chunks.append(set(folder.rglob("*.zst")))
-        raise StoreError(Cause.FAILED, "interrupted")
+        raise StoreError(StoreErrorCause.FAILED, "interrupted")
 
     monkeypatch.setattr(rounds.Checkpoints, "save", save_and_fail)
     assert 0 in (run(native, "backup", folder) for _ in range(10))

@@ -10,7 +10,7 @@ import pytest
 
 from millstream import Admin, AlertRule, NewTopic, Producer, search
 from millstream.testing import Cluster
-from millstream_server.erasure.broker import confirming, follow_ups, matches
+from millstream_server.erasure.broker import follow_ups, matches, pending_plans
 from millstream_server.storage.log.segments import DELETED_SUFFIX
 from tests.cluster.erasing import SECRET, client, command_runner, consumed, leak, write
 from tests.cluster.loki_pushes import as_json, push
@@ -221,7 +221,7 @@ def test_an_erasure_that_lost_its_query_and_has_no_note_is_not_complete(tmp_path
         wait_until(lambda: len(admin.list_alert_history("logins")) == 2)
         with monkeypatch.context() as patch:
             patch.setattr(follow_ups, "may_be_served", lambda *_: True)
-            patch.setattr(confirming, "store_note", store_no_note)
+            patch.setattr(pending_plans, "store_note", store_no_note)
             run(cluster, "erase", "app", SECRET, "--yes", "--wait", "0s", fails=True)
             cluster.restart(1)
         wait_until(lambda: "alerts not erased" in run(cluster, "erase", "status"), pause_s=0.2)

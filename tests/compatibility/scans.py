@@ -30,8 +30,8 @@ TIMES = {"since": str(START_MS - 60_000), "until": str(START_MS + 60_000)}
 # The modules with the handlers of the calls, in this version and in version 0.4.0.
 _HANDLERS = {
     "Searches": ("millstream_server.search.service", "queries.service"),
-    "list_fields": ("millstream_server.search.fields.call", "queries.fields.call"),
-    "list_patterns": ("millstream_server.search.patterns.call", "queries.patterns.call"),
+    "list_fields": ("millstream_server.search.list_fields", "queries.fields.call"),
+    "list_patterns": ("millstream_server.search.list_patterns", "queries.patterns.call"),
     "query_loki": ("millstream_server.search.loki.call", "loki.call"),
 }
 

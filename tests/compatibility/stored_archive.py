@@ -4,7 +4,7 @@ and the tombstone of a deleted topic. The archive is the folder ``archive`` besi
 from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer, search
-from millstream_server.archive.manifests.changes import Limits
+from millstream_server.archive.manifests.changes import ManifestLimits
 from tests.compatibility.stored import PARTITIONS, Stored, as_json
 from tests.sealing import wait_until_sealed
 from tests.sql.archives import line
@@ -31,7 +31,7 @@ def store_archive(address: str, folder: Path, stored: Stored) -> None:
         admin.alter_configs({_TOPIC: {"segment.ms": "1"}})  # This prevents merges.
         producer.send_and_wait(_DELETED, b"deleted")
         rows = stored["topics"][_TOPIC] = []
-        for offset in range(Limits().head_segments + 2):
+        for offset in range(ManifestLimits().head_segments + 2):
             value, time_ms = line(10 * offset).encode(), _FIRST_MS + offset
             producer.send_and_wait(_TOPIC, value, partition=0, timestamp_ms=time_ms)
             rows.append([0, offset, *as_json(time_ms, None, value, [])])

@@ -12,7 +12,7 @@ from millstream_server.alerts.storage.history_lines import history_line
 from millstream_server.alerts.storage.ledger import AlertLedger
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.standing.windows.model import Group, LineRef, Window
+from millstream_server.search.standing.windows.model import LineRef, QueryWindow, WindowGroup
 
 START_MS = 1_800_000_000_000
 STEP_MS = 5000
@@ -61,10 +61,10 @@ class World:
             if start_ms <= time_ms < end_ms and arrival_ms <= self.now_ms:
                 found[key, labels].append(time_ms)
         groups = {
-            key: Group(labels, len(times), float(len(times)), min(times), max(times))
+            key: WindowGroup(labels, len(times), float(len(times)), min(times), max(times))
             for (key, labels), times in found.items()
         }
-        return Window(start_ms, end_ms, groups, self.gaps)
+        return QueryWindow(start_ms, end_ms, groups, self.gaps)
 
     def lookback(self, end_ms):
         return self.window(end_ms, self.rule.baseline_ms)

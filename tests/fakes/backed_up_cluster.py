@@ -8,14 +8,14 @@ from msgspec import json
 
 from millstream.record import parse_header
 from millstream.v1 import backup_service_pb2 as pb
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.export import export_metadata
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure as ErasureRecord
 from millstream_server.backup.rounds.cut import Cut, CutPartition, CutTopic
 from millstream_server.backup.separate.run import SeparateBackup
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from tests.checker.backups import BackupReader
 from tests.fakes.backed_up_log import ModelLog
 
@@ -102,7 +102,7 @@ class BackedUpCluster:
         self.applied_erasure = max(self.applied_erasure, erasure)
 
     async def erasures(self, last_number):
-        return [Erasure(number, {}) for number in range(1, last_number + 1)]
+        return [ConfirmedErasure(number, {}) for number in range(1, last_number + 1)]
 
     async def ask_leader(self, node_id, request):
         if not self.has_leader:

@@ -6,20 +6,20 @@ from random import Random
 
 from millstream.record import parse_header
 from millstream_server.archive.segment_upload import SegmentUpload
-from millstream_server.backup.copying.copier import Copier
-from millstream_server.backup.copying.plan import CopyPlan, Limits
-from millstream_server.backup.format.manifest import Chunk, Gap
-from millstream_server.backup.format.point import Point, TopicBackup
+from millstream_server.backup.copying.copier import LogCopier
+from millstream_server.backup.copying.plan import BackupLimits, CopyPlan
+from millstream_server.backup.format.manifest import BackupChunk, BackupGap
+from millstream_server.backup.format.point import BackupPoint, TopicBackup
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.separate.segment_erasure import local_rewriter
-from millstream_server.backup.source import LogState, TrimmedError
-from millstream_server.erasure.offsets import ErasedOffsets, Erasure
+from millstream_server.backup.source import CapturedLogState, TrimmedError
+from millstream_server.erasure.offsets import ConfirmedErasure, ErasedOffsets
 from millstream_server.sealing.format.jobs import FillJob
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.checkpoints.producer_snapshot import encode_snapshot
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.open_files import OpenFiles
 from tests.fakes.manifests import FOLDER, ManifestWriter
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
@@ -27,7 +27,7 @@ from tests.fakes.sealed_files import Batches, Disk, replayed, unframed
 from tests.fakes.stored_batches import framed, records_in
 
 RETENTION_MS = 1_000
-SMALL = Limits(chunk_bytes=2_000, manifest_entries=4, page_entries=5, merged_chunks=3)
+SMALL = BackupLimits(chunk_bytes=2_000, manifest_entries=4, page_entries=5, merged_chunks=3)
 
 
 async def inline(job):
@@ -58,11 +58,11 @@ class ModelLog:
         epochs = EpochHistory((each.leader_epoch, each.base_offset) for each in headers)
         epochs.truncate_start(self.start)
         self._snapshot = replayed(self.batches)
-        self.state = LogState(
+        self.state = CapturedLogState(
             log_start_offset=self.start,
             end_offset=self.batches.end_offset,
             epochs=epochs.entries,
-            producers=encode_snapshot(Snapshot(self._snapshot.producers)),
+            producers=encode_snapshot(ProducerSnapshot(self._snapshot.producers)),
             is_compacted=self.is_compacted,
             size_bytes=len(framed(*self.batches)),
         )
@@ -123,7 +123,7 @@ class BackedUpLog:
     @property
     def point(self):
         topic = TopicBackup(name="logs", topic_id=FOLDER.topic_id.hex(), partitions=(self.backup,))
-        return Point(
+        return BackupPoint(
             cluster_id="cluster", sequence=self.sequence, cut_ms=0, metadata=b"", topics=(topic,)
         )
 
@@ -138,7 +138,9 @@ class BackedUpLog:
             (offset, next(each.leader_epoch for each in headers if each.next_offset > offset))
             for offset in offsets
         )
-        self.erasures.append(Erasure(len(self.erasures) + 1, {(FOLDER.topic_id, 0): erased}))
+        self.erasures.append(
+            ConfirmedErasure(len(self.erasures) + 1, {(FOLDER.topic_id, 0): erased})
+        )
 
     async def upload(self, start, end):
         """Archive a range of the log."""
@@ -158,7 +160,7 @@ class BackedUpLog:
             limits=self.limits,
             **options,
         )
-        copier = Copier(
+        copier = LogCopier(
             self.loader,
             inline,
             self._random,
@@ -178,9 +180,9 @@ class BackedUpLog:
         return [(type(each), each.base_offset, each.end_offset) for each in await self.entries()]
 
     async def batches_of(self, entry):
-        if isinstance(entry, Gap):
+        if isinstance(entry, BackupGap):
             return []
-        if isinstance(entry, Chunk):
+        if isinstance(entry, BackupChunk):
             return unframed(await self.loader.batches(FOLDER, entry, inline))
         disk = Disk()
         parquet, outline = (self.bucket.get(FOLDER.key(name)) for name in entry.names[:2])

@@ -1,7 +1,7 @@
 """Small cuts and points. The id of a topic is derived from its name."""
 
 from millstream_server.archive.manifests.format import ObjectRef
-from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, TopicBackup
 from millstream_server.backup.rounds.cut import Cut, CutPartition, CutTopic
 from millstream_server.storage.model.log_key import LogKey
 
@@ -36,7 +36,7 @@ def point_of(backups, *, sequence=1, cut_ms=PREVIOUS_MS):
         TopicBackup(name=name, topic_id=topic_id(name).hex(), partitions=(backup,))
         for name, backup in backups.items()
     )
-    return Point(cluster_id="", sequence=sequence, cut_ms=cut_ms, metadata=b"", topics=topics)
+    return BackupPoint(cluster_id="", sequence=sequence, cut_ms=cut_ms, metadata=b"", topics=topics)
 
 
 def cut_of(partitions, **fields):

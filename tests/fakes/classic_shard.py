@@ -1,6 +1,9 @@
 """Sends the requests of classic members to a shard's state machine."""
 
-from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin, Sender
+from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClaimedMember,
+    ClassicJoin,
+)
 from millstream_server.coordinator.groups.state.consumer_protocol import encode_subscription
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from tests.fakes.group_shard import REBALANCE_MS, SESSION_MS, StoredShard
@@ -9,7 +12,7 @@ SUBSCRIPTION = encode_subscription(["logs"])
 
 
 def sender(joined, instance_id=""):
-    return Sender("g", joined.member_id, joined.generation, instance_id)
+    return ClaimedMember("g", joined.member_id, joined.generation, instance_id)
 
 
 class ClassicShard(StoredShard):

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.image import ALERT_STATE_TOPIC
 from tests.fakes.metadata_images import add_topic, after, image_with, topic_id
 

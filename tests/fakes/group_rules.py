@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
 from millstream_server.coordinator.groups.state.records import Partition, Record
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 
 
-def check_group(group: Group, told: TopicIndex) -> None:
+def check_group(group: ConsumerGroup, told: TopicIndex) -> None:
     """Raises AssertionError with the name of the property that does not hold."""
     held: dict[Partition, str] = {}
     for member_id, current in group.currents.items():
@@ -37,7 +37,7 @@ def check_group(group: Group, told: TopicIndex) -> None:
         _check_target(group, told)
 
 
-def _check_target(group: Group, told: TopicIndex) -> None:
+def _check_target(group: ConsumerGroup, told: TopicIndex) -> None:
     given: set[Partition] = set()
     wanted: set[Partition] = set()
     for member_id, member in group.members.items():

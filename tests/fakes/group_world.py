@@ -17,9 +17,13 @@ from millstream_server.coordinator.groups.handlers.membership import (
     JoinReply,
     JoinRequest,
 )
-from millstream_server.coordinator.groups.state.changes import AssignmentPush, Push, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentPush,
+    GroupResult,
+    MemberPush,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
 from millstream_server.coordinator.groups.state.shard_state import ShardState
@@ -77,7 +81,7 @@ class GroupWorld:
         self.now_ms = 10_000
         self.log: list[tuple[bytes, bytes | None]] = []
         # Results that are not stored yet, each with a callback to run once it is.
-        self.pending: deque[tuple[Result[Any], Any]] = deque()
+        self.pending: deque[tuple[GroupResult[Any], Any]] = deque()
         self.clients: list[Client] = []
         self.observer = Observer()
         self.topic_counts = dict(topics)
@@ -147,10 +151,10 @@ class GroupWorld:
                 client.giving_up.clear()
                 self.break_stream(client)
 
-    def _put(self, result: Result[Any], done: Any = lambda _: None) -> None:
+    def _put(self, result: GroupResult[Any], done: Any = lambda _: None) -> None:
         self.pending.append((result, done))
 
-    def _deliver(self, push: Push) -> None:
+    def _deliver(self, push: MemberPush) -> None:
         for client in self.clients:
             if client.stream == push.stream:
                 client.to_client.append(push.message)
@@ -239,11 +243,11 @@ class GroupWorld:
             client.to_server.clear()
             if client.member_id:
                 self.core.membership.stream_broken(GROUP, client.member_id, stream)
-            self._put(Result(None), lambda _: self._reply(client, stream, refusal))
+            self._put(GroupResult(None), lambda _: self._reply(client, stream, refusal))
             return
         self._put(result, lambda reply: self._reply(client, stream, ("reply", reply)))
 
-    def _handle(self, client: Client, message: Any, stream: int) -> Result[Any]:
+    def _handle(self, client: Client, message: Any, stream: int) -> GroupResult[Any]:
         membership = self.core.membership
         if isinstance(message, JoinRequest):
             return membership.join(message, stream, self.moment())
@@ -332,7 +336,7 @@ class GroupWorld:
     # Invariants
 
     @property
-    def group(self) -> Group:
+    def group(self) -> ConsumerGroup:
         return self.core.state.groups[GROUP]
 
     def check(self) -> None:

@@ -2,14 +2,14 @@
 
 from random import Random
 
-from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.manifests.changes import Change, Limits
+from millstream_server.archive.manifests.changes import ManifestChange, ManifestLimits
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
-from millstream_server.archive.manifests.names import OUTLINE, PARQUET, PartitionFolder, Stem
+from millstream_server.archive.manifests.loader import ManifestLoader
+from millstream_server.archive.manifests.names import OUTLINE, PARQUET, ObjectStem, PartitionFolder
 from millstream_server.storage.model.epochs import EpochStart
 
 FOLDER = PartitionFolder("cluster/archive", "logs", bytes(16), 0)
-SMALL = Limits(head_segments=2, page_segments=3)
+SMALL = ManifestLimits(head_segments=2, page_segments=3)
 
 
 class ManifestWriter:
@@ -23,7 +23,7 @@ class ManifestWriter:
         self._random = Random(0)
 
     def stem(self):
-        return Stem.new(self.head.sequence + 1 if self.head else 1, self.epoch, self._random)
+        return ObjectStem.new(self.head.sequence + 1 if self.head else 1, self.epoch, self._random)
 
     def entry(self, base, end):
         """Describe a segment without storing it. Its timestamps equal its offsets."""
@@ -48,7 +48,7 @@ class ManifestWriter:
 
     async def prepare(self, *segments, **changes):
         """Store the next version without committing it."""
-        change = Change(segments=segments, **changes)
+        change = ManifestChange(segments=segments, **changes)
         revision = await self.loader.revise(
             self.folder, self.head, change, self.stem(), self.now_ms, self.limits
         )

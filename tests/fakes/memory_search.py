@@ -6,12 +6,12 @@ from types import SimpleNamespace
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.memory import MergeMemory
-from millstream_server.search.position import PartitionRange
-from millstream_server.search.request import starting_position
-from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.gather.memory import MergeMemory
+from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.gather.request import starting_position
+from millstream_server.search.gather.search import Search
+from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.search import Search
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.stored_batches import framed, stored_batch
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.archive.store.interface import TIMEOUT_MS, Listed, ObjectStore
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
+from millstream_server.archive.store.interface import TIMEOUT_MS, ListedObject, ObjectStore
 from tests.fakes.manual_clock import ManualClock
 
 
@@ -36,21 +36,21 @@ class MemoryBucket:
         if key not in self.objects:
             raise MissingObjectError
         if key in self.cold_keys:
-            raise StoreError(Cause.COLD, "the object is in a cold storage class")
+            raise StoreError(StoreErrorCause.COLD, "the object is in a cold storage class")
         return self.objects[key]
 
     def delete(self, key: str) -> None:
         if key in self.locked_keys:
-            raise StoreError(Cause.LOCKED, "the object is locked")
+            raise StoreError(StoreErrorCause.LOCKED, "the object is locked")
         if key in self.objects:
             for observer in self.observers:
                 observer("delete", key)
             del self.objects[key]
             self.modified_ms.pop(key, None)
 
-    def listing(self, folder: str) -> list[Listed]:
+    def listing(self, folder: str) -> list[ListedObject]:
         return [
-            Listed(key, len(self.objects[key]), self.modified_ms.get(key, 0))
+            ListedObject(key, len(self.objects[key]), self.modified_ms.get(key, 0))
             for key in sorted(self.objects)
             if not folder or key.startswith(f"{folder}/")
         ]
@@ -97,14 +97,14 @@ class MemoryStore(ObjectStore):
         self.faults = Faults()
         self.requests: list[tuple[str, str]] = []
         self._random = random or Random(0)
-        self._failures: list[tuple[str, str, tuple[Cause, bool]]] = []
+        self._failures: list[tuple[str, str, tuple[StoreErrorCause, bool]]] = []
         self._holds: list[tuple[str, str, Hold]] = []
 
     def fail_next(
         self,
         operation: str,
         containing: str = "",
-        cause: Cause = Cause.UNREACHABLE,
+        cause: StoreErrorCause = StoreErrorCause.UNREACHABLE,
         applied: bool = False,
     ) -> None:
         """Fail the next request whose key contains a text. With ``applied``, it takes effect."""
@@ -166,7 +166,7 @@ class MemoryStore(ObjectStore):
         if hold := _take(self._holds, operation, key):
             hold.reached.set()
             await hold.released.wait()
-        faults, cause = self.faults, Cause.UNREACHABLE
+        faults, cause = self.faults, StoreErrorCause.UNREACHABLE
 
         def apply_unseen():
             with contextlib.suppress(MissingObjectError):

@@ -2,8 +2,8 @@
 
 import json
 
-from millstream_server.sealing.columns.extraction import Lines
-from tests.fakes.disguised_lines import MUTATIONS
+from millstream_server.sealing.columns.extraction import RawLines
+from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import SAMPLES, WRAPPERS
 
 SAMPLE_TEXTS = [sample.text for sample in SAMPLES]
@@ -64,7 +64,7 @@ def odd_lines(random, count):
             text = random.choice(list(MUTATIONS.values()))(random, text)
         is_broken = random.random() < mutated_share / 3
         values.append(random.choice(_BROKEN) if is_broken else text.encode())
-    return Lines(values, random.choices(headers, k=count))
+    return RawLines(values, random.choices(headers, k=count))
 
 
 def odd_query(random, fields=FIELDS, depth=2):

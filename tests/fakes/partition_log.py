@@ -15,15 +15,15 @@ from millstream_server.coordinator.shards.log_interfaces import (
     LogUnavailable,
     WriteAnswer,
 )
-from millstream_server.storage.model.producers import Decision, ProducerTable
+from millstream_server.storage.model.producers import ProducerTable, SequenceDecision
 
 _REASONS = {
-    Decision.APPEND: "",
-    Decision.DUPLICATE_HIT: "",
-    Decision.DUPLICATE: "DUPLICATE_SEQUENCE",
-    Decision.UNKNOWN_PRODUCER: "UNKNOWN_PRODUCER",
-    Decision.OUT_OF_ORDER: "OUT_OF_ORDER_SEQUENCE",
-    Decision.INVALID_EPOCH: "INVALID_PRODUCER_EPOCH",
+    SequenceDecision.APPEND: "",
+    SequenceDecision.DUPLICATE_HIT: "",
+    SequenceDecision.DUPLICATE: "DUPLICATE_SEQUENCE",
+    SequenceDecision.UNKNOWN_PRODUCER: "UNKNOWN_PRODUCER",
+    SequenceDecision.OUT_OF_ORDER: "OUT_OF_ORDER_SEQUENCE",
+    SequenceDecision.INVALID_EPOCH: "INVALID_PRODUCER_EPOCH",
 }
 
 
@@ -85,7 +85,7 @@ class FakePartitionLog:
         header = parse_header(batch)
         self.sent.append((header.producer_epoch, header.base_sequence))
         verdict = self.producers.check(header)
-        if verdict.decision is Decision.APPEND:
+        if verdict.decision is SequenceDecision.APPEND:
             head = broker_head(
                 header.crc,
                 base_offset=self.end_offset,

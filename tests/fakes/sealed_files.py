@@ -12,7 +12,7 @@ from millstream_server.storage.batches.compacted_batches import stored_batch
 from millstream_server.storage.batches.payloads import columns_of, compressed, uncompressed
 from millstream_server.storage.batches.timestamp_types import RETYPED, has_append_time
 from millstream_server.storage.model.markers import Marker, marker_batch
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.stored_batches import framed
 
@@ -145,7 +145,7 @@ def rows_in(batches, log_append_time=False):
 
 def replayed(batches):
     """Return the producer state and the aborted transactions of a replica with these batches."""
-    snapshot = Snapshot()
+    snapshot = ProducerSnapshot()
     for batch in batches:
         snapshot.apply(parse_header(batch))
     return snapshot

@@ -10,10 +10,15 @@ from msgspec import msgpack
 from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.production import SystemFiles
-from millstream_server.sealing.format.cached import CachedRanges, Extent, Missing, RemoteFile
+from millstream_server.sealing.format.cached import (
+    CachedExtent,
+    CachedRanges,
+    MissingRanges,
+    RemoteFile,
+)
 from millstream_server.sealing.format.jobs import PlainSource, RewriteJob, Rewritten, SealedPaths
 from millstream_server.sealing.worker.run import run_job
-from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.sealed.scanner import SealedScanner
 from tests.fakes.memory_search import MemoryCluster
@@ -85,7 +90,7 @@ class ArchivedLog(SealedLog):
 
     def restart_worker(self):
         super().restart_worker()
-        #: The ``Missing`` of each round trip.
+        #: The ``MissingRanges`` of each round trip.
         self.downloads = []
 
     async def search_chunk(self, partition, request):
@@ -102,7 +107,9 @@ class ArchivedLog(SealedLog):
             if result.HasField("response"):
                 assert not result.needs_refresh
                 return result.response
-            self.downloads.append(missing := msgpack.decode(result.missing.ranges, type=Missing))
+            self.downloads.append(
+                missing := msgpack.decode(result.missing.ranges, type=MissingRanges)
+            )
             (index if missing.file == index.file else parquet).load(missing.ranges)
 
 
@@ -118,5 +125,5 @@ class _PartialFile:
 
     def view(self):
         runs = [run.span() for run in re.finditer(b"1+", self._is_loaded)]
-        extents = tuple(Extent(start, end, data=self._data[start:end]) for start, end in runs)
+        extents = tuple(CachedExtent(start, end, data=self._data[start:end]) for start, end in runs)
         return msgpack.encode(CachedRanges(self.file, extents))

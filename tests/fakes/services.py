@@ -30,7 +30,7 @@ from millstream_server.erasure.broker.servicer import BROKER_ERASURE_SERVICE, ER
 from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
 from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
-from millstream_server.runtime.rpc.rows import Service
+from millstream_server.runtime.rpc.rows import ServiceRows
 from millstream_server.search.broker.servicer import (
     PARTITION_SEARCH_SERVICE,
     SEARCH_SERVICE,
@@ -84,8 +84,10 @@ def services_of(package: ModuleType) -> list[ServiceDescriptor]:
     ]
 
 
-def with_handlers(service: Service, handler_of: Callable[[MethodDescriptor], Any]) -> Service:
+def with_handlers(
+    service: ServiceRows, handler_of: Callable[[MethodDescriptor], Any]
+) -> ServiceRows:
     """Return a service with the same rows, except for their handlers."""
     methods = service.descriptor.methods_by_name
     rows = [replace(row, handler=handler_of(methods[name])) for name, row in service.rows.items()]
-    return Service(service.descriptor, *rows)
+    return ServiceRows(service.descriptor, *rows)

@@ -16,8 +16,8 @@ from millstream_server.runtime.rpc.access import Access
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.production import SystemClock
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.context import SearchContext
-from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import StandingQueries

@@ -28,7 +28,7 @@ from millstream_metadata.metadata_version import (
     NewerMetadataError,
     check_supported,
 )
-from millstream_metadata.security.records import changed
+from millstream_metadata.security_records import changed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb

@@ -60,7 +60,7 @@ def spreading_moves(
     return moves
 
 
-class Layout:
+class BrokerLayout:
     """Judges the replicas of partitions by what the brokers of a cluster could give them."""
 
     def __init__(self, racks: Mapping[int, str], destinations: Collection[int]) -> None:

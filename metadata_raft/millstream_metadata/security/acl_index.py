@@ -15,7 +15,7 @@ from millstream_metadata.security.log_topics import (
     enclosing_prefix,
 )
 from millstream_metadata.security.principals import PREFIX, WILDCARD
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 
 _EVERYONE = PREFIX + WILDCARD
 _TOPIC, _CLUSTER = pb.ACL_RESOURCE_TYPE_TOPIC, pb.ACL_RESOURCE_TYPE_CLUSTER

@@ -11,7 +11,7 @@ from millstream_metadata.security.log_topics import (
     overlap,
 )
 from millstream_metadata.security.principals import PREFIX, WILDCARD, check_text
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 from millstream_protocol.errors import Reason, ServiceError
 
 #: The name of the cluster as a resource, which Kafka's tools use.

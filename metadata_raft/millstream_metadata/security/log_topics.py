@@ -16,7 +16,7 @@ from msgspec import Struct
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.image import INTERNAL_TOPICS, NodeState
 from millstream_metadata.security.principals import WILDCARD
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 
 #: The resource name that stands for all log topics.
 LOG_TOPICS_NAME = "@logs"

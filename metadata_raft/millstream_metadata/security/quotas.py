@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 
 from millstream_metadata.security.principals import PREFIX, check_text
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_protocol.errors import Reason, ServiceError
 
 #: The meaning of each limit. The first three names are Kafka's.

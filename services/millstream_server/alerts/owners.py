@@ -1,7 +1,7 @@
 """The identity with which a rule searches."""
 
 from millstream_metadata.security.principals import ADMIN_NAME, principal_text
-from millstream_metadata.security.state import SecurityState
+from millstream_metadata.security_state import SecurityState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertOwner
 from millstream_server.runtime.rpc.access import Operation

@@ -11,7 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import ALL_TOPICS, LOG_TOPICS
-from millstream_server.search.scope import Scope
+from millstream_server.search.gather.scope import Scope
 
 _READ_TOPIC = pb.ACL_OPERATION_READ, pb.ACL_RESOURCE_TYPE_TOPIC
 _ALTER_CLUSTER = pb.ACL_OPERATION_ALTER, pb.ACL_RESOURCE_TYPE_CLUSTER, ""

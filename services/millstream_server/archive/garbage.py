@@ -11,7 +11,7 @@ in epoch 2. One for head 8 in epoch 3 may be an upload in progress.
 from collections.abc import Hashable, Iterable, Set
 from typing import Generic, TypeVar
 
-from millstream_server.archive.manifests.names import BACKUP, Stem
+from millstream_server.archive.manifests.names import BACKUP, ObjectStem
 
 K = TypeVar("K", bound=Hashable)
 
@@ -23,7 +23,7 @@ def is_abandoned(name: str, referenced: Set[str], sequence: int, leader_epoch: i
     ``leader_epoch`` knows it. An object can enter a manifest only with the sequence number and in
     the leader epoch of its name.
     """
-    stem = Stem.parse(name)
+    stem = ObjectStem.parse(name)
     if stem is None or "/" in name or BACKUP in name or name in referenced:
         return False
     if stem.sequence == sequence + 1:

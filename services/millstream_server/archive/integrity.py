@@ -4,7 +4,7 @@ import google_crc32c
 
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import LOST, Cause, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 
 _DOWNLOAD_BYTES = 2 * 1024 * 1024
@@ -16,14 +16,15 @@ async def check_object(store: ObjectStore, folder: PartitionFolder, ref: ObjectR
     size_bytes = await store.size(key)
     if size_bytes != ref.size_bytes:
         raise StoreError(
-            Cause.CORRUPT, f"{store.url}/{key} has {size_bytes} bytes instead of {ref.size_bytes}"
+            StoreErrorCause.CORRUPT,
+            f"{store.url}/{key} has {size_bytes} bytes instead of {ref.size_bytes}",
         )
     checksum = 0
     for position in range(0, size_bytes, _DOWNLOAD_BYTES):
         data = await store.get_range(key, position, min(_DOWNLOAD_BYTES, size_bytes - position))
         checksum = google_crc32c.extend(checksum, bytes(data))
     if checksum != ref.crc32c:
-        raise StoreError(Cause.CORRUPT, f"{store.url}/{key} does not match its checksum")
+        raise StoreError(StoreErrorCause.CORRUPT, f"{store.url}/{key} does not match its checksum")
 
 
 async def find_defect(

@@ -17,7 +17,7 @@ from millstream_server.backup.divergence import (
     last_common_offset,
 )
 from millstream_server.backup.format.chunks import batches_in
-from millstream_server.backup.format.manifest import Chunk
+from millstream_server.backup.format.manifest import BackupChunk
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.backup.source import LogSource, TrimmedError
@@ -63,7 +63,7 @@ class LogComparison:
         try:
             manifest = await self._loader.manifest(folder, backup.manifest)
             entry = await self._loader.entry_at(folder, manifest, backup.end_offset - 1)
-            if not isinstance(entry, Chunk):
+            if not isinstance(entry, BackupChunk):
                 return entry.append_timestamp_ms if entry else backup.append_timestamp_ms
             frames = await self._loader.batches(folder, entry, self._offload)
         except StoreError as error:

@@ -25,7 +25,7 @@ from enum import Enum, auto
 from millstream.record import BatchHeader
 from millstream_server.backup.format.names import sequence_of
 from millstream_server.backup.format.point import PartitionBackup
-from millstream_server.backup.source import LogState
+from millstream_server.backup.source import CapturedLogState
 from millstream_server.storage.batches.compacted_batches import is_joined
 from millstream_server.storage.model.epochs import EpochHistory
 
@@ -53,7 +53,7 @@ def rival_names(names: Sequence[str]) -> list[str]:
     return unrecorded_names(names, names[-1], sequence_of(names[-1])) if names else []
 
 
-def has_lost_records(backup: PartitionBackup, state: LogState) -> bool:
+def has_lost_records(backup: PartitionBackup, state: CapturedLogState) -> bool:
     """Return True if offsets and leader epochs show that a log lacks records of its backup."""
     if backup.start_offset == backup.end_offset:
         return False
@@ -65,7 +65,7 @@ def has_lost_records(backup: PartitionBackup, state: LogState) -> bool:
     return EpochHistory(state.epochs).epoch_of(offset) not in (None, backup.last_epoch)
 
 
-def last_common_offset(backup: PartitionBackup, state: LogState) -> int | None:
+def last_common_offset(backup: PartitionBackup, state: CapturedLogState) -> int | None:
     """Return the backup's last offset, or None if the backup or the log has deleted it."""
     offset = backup.end_offset - 1
     return offset if offset >= max(backup.log_start_offset, state.log_start_offset) else None

@@ -14,8 +14,8 @@ from contextlib import suppress
 from itertools import groupby
 
 from millstream_server.archive.manifests.format import ObjectRef, PageRef
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import (
     POINT,
@@ -25,13 +25,13 @@ from millstream_server.backup.format.names import (
     published_folder,
     sequence_of,
 )
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.loader import BackupLoader
 
 
 def is_collectable(key: str, sequence: int) -> bool:
     """Return True if a backup wrote an object for a point up to the committed ``sequence``."""
-    stem = Stem.parse(key)
+    stem = ObjectStem.parse(key)
     return stem is not None and stem.sequence <= sequence and is_backup_object(_name(key))
 
 
@@ -69,7 +69,7 @@ async def walk_names(
 async def find_garbage(
     loader: BackupLoader,
     root: str,
-    points: Sequence[Point],
+    points: Sequence[BackupPoint],
     pinned: Iterable[tuple[PartitionFolder, ObjectRef]] = (),
 ) -> list[str]:
     """Return the keys of all garbage below a root, with the points first. ``points`` are the live
@@ -106,7 +106,7 @@ async def delete_all(store: ObjectStore, keys: Sequence[str]) -> None:
         errors = await store.delete(group)
         if errors:
             # A lock is raised only if nothing else has failed, because callers may ignore it.
-            raise min(errors.values(), key=lambda error: error.cause is Cause.LOCKED)
+            raise min(errors.values(), key=lambda error: error.cause is StoreErrorCause.LOCKED)
 
 
 async def delete_unless_locked(store: ObjectStore, keys: Sequence[str]) -> bool:
@@ -114,7 +114,7 @@ async def delete_unless_locked(store: ObjectStore, keys: Sequence[str]) -> bool:
     try:
         await delete_all(store, keys)
     except StoreError as error:
-        if error.cause is not Cause.LOCKED:
+        if error.cause is not StoreErrorCause.LOCKED:
             raise
         return False
     return True

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from millstream_metadata.image import INTERNAL_TOPICS
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -45,7 +45,7 @@ class BackupCandidate(NamedTuple):
         return f"{self.root} ({', '.join(facts)})"
 
 
-def summarize(root: str, point: Point) -> BackupCandidate:
+def summarize(root: str, point: BackupPoint) -> BackupCandidate:
     """Summarize a point. If this release cannot read its metadata, it has no parent."""
     live = [topic for topic in point.topics if topic.deleted_ms is None]
     size_bytes = sum(backup.size_bytes for topic in live for backup in topic.partitions)
@@ -87,7 +87,7 @@ def newer_descendant(
     return max(newer, key=lambda each: each.cut_ms, default=None)
 
 
-def stale_partitions(point: Point) -> list[str]:
+def stale_partitions(point: BackupPoint) -> list[str]:
     """Describe the partitions that were unavailable when a point was taken."""
     found = []
     for topic in point.topics:

@@ -5,29 +5,29 @@ from typing import Protocol
 
 import google_crc32c
 
-from millstream_server.archive.loader import ManifestLoader, between, decoding
 from millstream_server.archive.manifests.format import (
     CorruptManifestError,
+    ManifestSpan,
     ObjectRef,
     PageRef,
-    Span,
     decode_aborted,
 )
+from millstream_server.archive.manifests.loader import ManifestLoader, between, decoding
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.chunks import decode_chunk
 from millstream_server.backup.format.manifest import (
-    Chunk,
-    Entry,
-    Gap,
-    Manifest,
+    BackupChunk,
+    BackupEntry,
+    BackupGap,
+    BackupManifest,
     decode_entries,
     decode_manifest,
 )
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 
 _DOWNLOAD_BYTES = 4 * 1024 * 1024
 
@@ -47,23 +47,23 @@ class BackupLoader:
         self._documents = ManifestLoader(store, bytes_max)
         self.archive_head = self._documents.head
 
-    async def manifest(self, folder: PartitionFolder, ref: ObjectRef) -> Manifest:
+    async def manifest(self, folder: PartitionFolder, ref: ObjectRef) -> BackupManifest:
         """Return a partition's manifest."""
         return await self._documents.load(folder, ref, decode_manifest)
 
-    async def page(self, folder: PartitionFolder, ref: PageRef) -> Sequence[Entry]:
+    async def page(self, folder: PartitionFolder, ref: PageRef) -> Sequence[BackupEntry]:
         """Return the entries of a page."""
         return await self._documents.load(folder, ref.page, decode_entries)
 
     async def entries(
         self,
         folder: PartitionFolder,
-        manifest: Manifest,
+        manifest: BackupManifest,
         start_offset: int = 0,
         end_offset: int | None = None,
         *,
-        where: Callable[[Span], bool] | None = None,
-    ) -> AsyncIterator[Entry]:
+        where: Callable[[ManifestSpan], bool] | None = None,
+    ) -> AsyncIterator[BackupEntry]:
         """Yield the entries that overlap a range of offsets, in order. ``where`` filters both
         entries and pages, and a page that it rejects is not downloaded."""
         end = manifest.end_offset if end_offset is None else end_offset
@@ -76,13 +76,13 @@ class BackupLoader:
                     yield entry
 
     async def entry_at(
-        self, folder: PartitionFolder, manifest: Manifest, offset: int
-    ) -> Entry | None:
+        self, folder: PartitionFolder, manifest: BackupManifest, offset: int
+    ) -> BackupEntry | None:
         """Return the entry that covers an offset, or None if the manifest does not."""
         found = [entry async for entry in self.entries(folder, manifest, offset, offset + 1)]
         return found[0] if found else None
 
-    async def batches(self, folder: PartitionFolder, chunk: Chunk, offload: Offload) -> bytes:
+    async def batches(self, folder: PartitionFolder, chunk: BackupChunk, offload: Offload) -> bytes:
         """Return the framed batches of a chunk."""
         key = folder.key(chunk.data.name)
         data = await self.store.get_range(key, 0, chunk.data.size_bytes)
@@ -103,18 +103,18 @@ class BackupLoader:
                 raise CorruptManifestError("its checksum does not match")
 
     async def aborted(
-        self, folder: PartitionFolder, entry: Entry
+        self, folder: PartitionFolder, entry: BackupEntry
     ) -> tuple[AbortedTransaction, ...]:
         """Return the aborted transactions that overlap an entry, without the open ones."""
-        if isinstance(entry, Gap) or entry.aborted is None:
+        if isinstance(entry, BackupGap) or entry.aborted is None:
             return ()
         return await self._documents.load(folder, entry.aborted, decode_aborted)
 
     async def snapshot_at(
-        self, folder: PartitionFolder, manifest: Manifest, offset: int
-    ) -> Snapshot:
+        self, folder: PartitionFolder, manifest: BackupManifest, offset: int
+    ) -> ProducerSnapshot:
         """Return the producer state from which the batches from an offset on can be replayed."""
-        snapshot = decode_snapshot(manifest.producers) if manifest.producers else Snapshot()
+        snapshot = decode_snapshot(manifest.producers) if manifest.producers else ProducerSnapshot()
         entry = await self.entry_at(folder, manifest, offset)
         if entry is not None:
             snapshot.aborted = AbortedIndex(await self.aborted(folder, entry))

@@ -5,8 +5,8 @@ a higher number is published. An object with neither is an *orphan*: its point w
 copied, so it may be the only copy of its records. An interrupted run leaves no orphans.
 """
 
-from millstream_server.archive.binding import marker_key
-from millstream_server.archive.manifests.names import PRESENCE_FOLDER, TOPICS_FOLDER, Stem
+from millstream_server.archive.manifests.names import PRESENCE_FOLDER, TOPICS_FOLDER, ObjectStem
+from millstream_server.archive.marker.binding import marker_key
 from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import (
@@ -51,5 +51,5 @@ def explain_orphans(url: str, root: str) -> str:
 
 async def _sequences(store: ObjectStore, path: str) -> set[int]:
     names = [listed.key.rpartition("/")[2] async for listed in store.objects(path)]
-    stems = [Stem.parse(name) for name in names if is_backup_object(name)]
+    stems = [ObjectStem.parse(name) for name in names if is_backup_object(name)]
     return {stem.sequence for stem in stems if stem}

@@ -10,13 +10,13 @@ from contextlib import suppress
 from random import Random
 from typing import NamedTuple
 
-from millstream_server.archive.loader import decoding
 from millstream_server.archive.manifests.format import ObjectRef
-from millstream_server.archive.manifests.names import Stem
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.manifests.loader import decoding
+from millstream_server.archive.manifests.names import ObjectStem
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import POINT, new_stem, points_folder, published_folder
-from millstream_server.backup.format.point import Point, decode_point, encode_point
+from millstream_server.backup.format.point import BackupPoint, decode_point, encode_point
 from millstream_server.backup.lineage import default_choice, newer_descendant, summarize
 from millstream_server.backup.orphans import explain_orphans, is_continuous, orphaned_sequences
 
@@ -29,10 +29,12 @@ class FoundBackup(NamedTuple):
     """The newest point of a backup."""
 
     root: str
-    point: Point
+    point: BackupPoint
 
 
-async def write_point(store: ObjectStore, root: str, point: Point, random: Random) -> ObjectRef:
+async def write_point(
+    store: ObjectStore, root: str, point: BackupPoint, random: Random
+) -> ObjectRef:
     """Store a point, so that it can be committed."""
     data = encode_point(point)
     ref = ObjectRef.of(f"{new_stem(point.sequence, random)}{POINT}", data)
@@ -40,7 +42,7 @@ async def write_point(store: ObjectStore, root: str, point: Point, random: Rando
     return ref
 
 
-async def read_point(store: ObjectStore, root: str, ref: ObjectRef) -> Point:
+async def read_point(store: ObjectStore, root: str, ref: ObjectRef) -> BackupPoint:
     """Return the point that a commit refers to."""
     key = f"{points_folder(root)}/{ref.name}"
     data = await store.get(key)
@@ -49,7 +51,7 @@ async def read_point(store: ObjectStore, root: str, ref: ObjectRef) -> Point:
         return decode_point(data)
 
 
-async def publish_point(store: ObjectStore, root: str, ref: ObjectRef, point: Point) -> None:
+async def publish_point(store: ObjectStore, root: str, ref: ObjectRef, point: BackupPoint) -> None:
     """Make a committed point visible to restores. This can be repeated."""
     await store.put(f"{published_folder(root)}/{ref.name}", encode_point(point))
 
@@ -57,28 +59,30 @@ async def publish_point(store: ObjectStore, root: str, ref: ObjectRef, point: Po
 async def published_names(store: ObjectStore, root: str) -> list[str]:
     """Return the names of the published points, oldest first."""
     keys = [listed.key async for listed in store.objects(published_folder(root))]
-    return sorted(key.rpartition("/")[2] for key in keys if key.endswith(POINT) and Stem.parse(key))
+    return sorted(
+        key.rpartition("/")[2] for key in keys if key.endswith(POINT) and ObjectStem.parse(key)
+    )
 
 
-async def read_published(store: ObjectStore, root: str, name: str) -> Point:
+async def read_published(store: ObjectStore, root: str, name: str) -> BackupPoint:
     """Return a published point, or its original if the published copy is corrupt."""
     try:
         return await read_point_at(store, f"{published_folder(root)}/{name}")
     except StoreError as error:
-        if error.cause == Cause.CORRUPT:
+        if error.cause == StoreErrorCause.CORRUPT:
             with suppress(StoreError):
                 return await read_point_at(store, f"{points_folder(root)}/{name}")
         raise
 
 
-async def read_point_at(store: ObjectStore, key: str) -> Point:
+async def read_point_at(store: ObjectStore, key: str) -> BackupPoint:
     """Return the point with a key."""
     data = await store.get(key)
     with decoding(store, key):
         return decode_point(data)
 
 
-async def newest_point(store: ObjectStore, root: str) -> Point | None:
+async def newest_point(store: ObjectStore, root: str) -> BackupPoint | None:
     """Return the newest published point, or None if there is none."""
     names = await published_names(store, root)
     while names:

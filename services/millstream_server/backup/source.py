@@ -6,14 +6,14 @@ from typing import Protocol
 from msgspec import Struct
 
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.store.interface import ObjectStore
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochStart
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 
-class LogState(Struct, frozen=True, kw_only=True):
+class CapturedLogState(Struct, frozen=True, kw_only=True):
     """A log at the moment of its capture."""
 
     log_start_offset: int
@@ -42,7 +42,7 @@ class LogSource(Protocol):
     raise TrimmedError, and any other error fails the copy."""
 
     @property
-    def state(self) -> LogState:
+    def state(self) -> CapturedLogState:
         """The state at the capture."""
 
     async def read(self, start_offset: int, end_offset: int, bytes_max: int) -> bytes:
@@ -56,6 +56,6 @@ class LogSource(Protocol):
         """Return the offsets of the sealed segments within a range, ascending."""
 
     async def copy_sealed(
-        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: Stem
+        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: ObjectStem
     ) -> ArchivedSegment | None:
         """Upload a sealed segment's files as they are. Return None if it has been replaced."""

@@ -14,7 +14,7 @@ from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, ER
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.alerts.evaluator.context import AlertContext
-from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE, Evaluation
+from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE, AlertEvaluator
 from millstream_server.alerts.serving.saved_searches import (
     SAVED_SEARCH_SERVICE,
     SavedSearchServicer,
@@ -370,7 +370,7 @@ class BrokerApp:
 
     def _attach_alerts(self, authorizer: Authorizer) -> None:
         self._catalog = CatalogStore(authorizer, self._config.log_topics)
-        self._evaluation = Evaluation(
+        self._evaluation = AlertEvaluator(
             AlertContext(
                 config=self._config.alerts,
                 identity=self._identity,

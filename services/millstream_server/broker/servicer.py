@@ -32,7 +32,7 @@ from millstream_server.runtime.rpc.access import (
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 
@@ -74,12 +74,12 @@ class BrokerServicer:
         """End the open streams with NODE_SHUTTING_DOWN."""
         self._streams.end_all()
 
-    async def produce(self, stream: Stream, caller: Caller) -> None:
+    async def produce(self, stream: RequestStream, caller: Caller) -> None:
         """Append the batches that a producer sends."""
         with self._streams.opened("produce"):
             await ProduceStream(self._appender, stream, caller).run()
 
-    async def fetch(self, stream: Stream, caller: Caller) -> None:
+    async def fetch(self, stream: RequestStream, caller: Caller) -> None:
         """Push batches to a consumer."""
         with self._streams.opened("fetch"):
             listener = caller.listener.name
@@ -142,9 +142,9 @@ def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str
 
 
 # Produce and Fetch have no ``api`` label, because their streams count each request themselves.
-BROKER_SERVICE = Service(
+BROKER_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["BrokerService"],
-    Row(
+    MethodRow(
         "Produce",
         BrokerServicer.produce,
         Operation.WRITE,
@@ -153,14 +153,14 @@ BROKER_SERVICE = Service(
         denies_entries=True,
         quotas=(),  # the stream waits for its quotas itself, without a time limit
     ),
-    Row(
+    MethodRow(
         "Fetch",
         BrokerServicer.fetch,
         Operation.READ,
         lambda request: topics(entry.topic_id for entry in request.positions),
         denies_entries=True,
     ),
-    Row(
+    MethodRow(
         "Publish",
         BrokerServicer.publish,
         Operation.WRITE,
@@ -168,15 +168,15 @@ BROKER_SERVICE = Service(
         api="publish",
         quotas=WRITING,
     ),
-    Row("Subscribe", BrokerServicer.subscribe, Operation.READ, _one_topic, api="subscribe"),
-    Row(
+    MethodRow("Subscribe", BrokerServicer.subscribe, Operation.READ, _one_topic, api="subscribe"),
+    MethodRow(
         "ListOffsets",
         BrokerServicer.list_offsets,
         Operation.DESCRIBE,
         lambda request: topics(entry.topic_id or entry.topic for entry in request.queries),
         api="list_offsets",
     ),
-    Row(
+    MethodRow(
         "DeleteRecords",
         BrokerServicer.delete_records,
         Operation.DELETE,
@@ -184,7 +184,7 @@ BROKER_SERVICE = Service(
         audit=Audit(details=_deleted_records),
         api="delete_records",
     ),
-    Row(
+    MethodRow(
         "ResumeArchiving",
         BrokerServicer.resume_archiving,
         Operation.DELETE,
@@ -196,7 +196,7 @@ BROKER_SERVICE = Service(
             }
         ),
     ),
-    Row(
+    MethodRow(
         "DescribeLogDirs",
         BrokerServicer.describe_log_dirs,
         Operation.DESCRIBE,

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import NamedTuple
 
-from millstream_metadata.partitions.redundancy import Layout
+from millstream_metadata.partitions.redundancy import BrokerLayout
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -32,7 +32,7 @@ class Severity(IntEnum):
     UNKNOWN = 3
 
 
-class Code(StrEnum):
+class FindingCode(StrEnum):
     """The kind of a finding. Scripts match these values, so they never change."""
 
     NO_BROKER = "NO_BROKER"
@@ -92,13 +92,13 @@ class Code(StrEnum):
 
 
 # The roles whose nodes register, and are fenced when they stop.
-_CODE_BY_LOST_ROLE = {"broker": Code.NO_BROKER, "coordinator": Code.NO_COORDINATOR}
+_CODE_BY_LOST_ROLE = {"broker": FindingCode.NO_BROKER, "coordinator": FindingCode.NO_COORDINATOR}
 
 
 class Finding(NamedTuple):
     """A problem of the cluster, or a note if its severity is OK."""
 
-    #: A ``Code``, unless a broker of another version reported the finding.
+    #: A ``FindingCode``, unless a broker of another version reported the finding.
     code: str
     severity: Severity
     text: str
@@ -192,7 +192,7 @@ class ClusterFacts(NamedTuple):
     disks: Sequence[DiskFacts] = ()
 
 
-class Counts(NamedTuple):
+class ClusterCounts(NamedTuple):
     """The size of a cluster. Only the nodes that are up are counted."""
 
     brokers: int
@@ -203,10 +203,10 @@ class Counts(NamedTuple):
     under_replicated_partitions: int
 
 
-def counts_of(facts: ClusterFacts) -> Counts:
+def counts_of(facts: ClusterFacts) -> ClusterCounts:
     """Count the nodes, the topics and the partitions."""
     roles = [role for node in facts.nodes if not node.fenced for role in node.roles]
-    return Counts(
+    return ClusterCounts(
         roles.count("broker"),
         roles.count("coordinator"),
         len({partition.topic for partition in facts.partitions}),
@@ -245,7 +245,7 @@ def find_problems(
         *_check_quorum(facts, down),
         *(
             Finding(
-                Code.DISK_REJECTS_WRITES,
+                FindingCode.DISK_REJECTS_WRITES,
                 Severity.CRITICAL,
                 f"broker {node_id} rejects writes: {reason}",
                 (node_id,),
@@ -254,7 +254,7 @@ def find_problems(
         ),
         *(_rejecting(disk, may_name) for disk in writable if disk.rejected_topics),
         *_check_partitions(
-            Code.LEADERLESS_PARTITIONS,
+            FindingCode.LEADERLESS_PARTITIONS,
             Severity.CRITICAL,
             "without a leader",
             [partition for partition in partitions if not partition.has_leader],
@@ -262,7 +262,7 @@ def find_problems(
         ),
         *_check_corruption(partitions, may_name),
         *_check_partitions(
-            Code.UNDER_MIN_ISR,
+            FindingCode.UNDER_MIN_ISR,
             Severity.CRITICAL,
             "below min.insync.replicas and rejecting writes with acks=all",
             [
@@ -273,7 +273,7 @@ def find_problems(
             may_name,
         ),
         *_check_partitions(
-            Code.UNDER_REPLICATED,
+            FindingCode.UNDER_REPLICATED,
             Severity.WARNING,
             "under-replicated",
             [partition for partition in partitions if partition.under_replicated],
@@ -291,7 +291,7 @@ def worst(findings: Iterable[Finding]) -> Severity:
 def not_responding(broker_ids: Collection[int]) -> list[Finding]:
     """Return the warning about brokers that are up but do not respond, if there are any."""
     state = "not responding: check the process, the network and advertised.listeners"
-    return _warn(Code.BROKER_NOT_RESPONDING, broker_ids, "broker", state)
+    return _warn(FindingCode.BROKER_NOT_RESPONDING, broker_ids, "broker", state)
 
 
 def _check_nodes(nodes: Sequence[NodeFacts]) -> list[Finding]:
@@ -310,7 +310,7 @@ def _check_nodes(nodes: Sequence[NodeFacts]) -> list[Finding]:
             noun = next(iter(node.roles)) if len(node.roles) == 1 else "node"
             down.setdefault(noun, []).append(node.node_id)
     for noun, node_ids in down.items():
-        findings += _warn(Code.NODE_DOWN, node_ids, noun, "down")
+        findings += _warn(FindingCode.NODE_DOWN, node_ids, noun, "down")
     return findings
 
 
@@ -318,12 +318,14 @@ def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
     findings = []
     if not facts.quorum_has_leader:
         text = "the metadata quorum has no leader"
-        findings.append(Finding(Code.NO_QUORUM_LEADER, Severity.CRITICAL, text))
+        findings.append(Finding(FindingCode.NO_QUORUM_LEADER, Severity.CRITICAL, text))
     elif not facts.has_controller:
         text = "there is no active controller"
-        findings.append(Finding(Code.NO_CONTROLLER, Severity.CRITICAL, text))
+        findings.append(Finding(FindingCode.NO_CONTROLLER, Severity.CRITICAL, text))
     disconnected = set(facts.disconnected_voter_ids) - down
-    return findings + _warn(Code.VOTER_DISCONNECTED, disconnected, "metadata node", "not connected")
+    return findings + _warn(
+        FindingCode.VOTER_DISCONNECTED, disconnected, "metadata node", "not connected"
+    )
 
 
 def _rejecting(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
@@ -331,7 +333,7 @@ def _rejecting(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
     topics = counted(count, "fast-growing topic")
     topics += examples(filter(may_name, disk.rejected_topics), count)
     text = f"{_disk_use(disk)}, so writes to {topics} are rejected: {_disk_remedy(disk)}"
-    return Finding(Code.DISK_REJECTS_TOPICS, Severity.CRITICAL, text, (disk.node_id,))
+    return Finding(FindingCode.DISK_REJECTS_TOPICS, Severity.CRITICAL, text, (disk.node_id,))
 
 
 def _filling(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
@@ -341,7 +343,7 @@ def _filling(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
     if named := list(islice(filter(may_name, disk.growing_topics), _EXAMPLES_MAX)):
         text += f" (growing fastest: {', '.join(named)})"
     text += f": {_disk_remedy(disk)}"
-    return Finding(Code.DISK_FILLING, Severity.WARNING, text, (disk.node_id,))
+    return Finding(FindingCode.DISK_FILLING, Severity.WARNING, text, (disk.node_id,))
 
 
 def _disk_use(disk: DiskFacts) -> str:
@@ -376,7 +378,7 @@ def _roughly(duration_ms: int) -> str:
 def _above_limit(disk: DiskFacts) -> Finding:
     limit = format_size(disk.limit_bytes)
     text = f"broker {disk.node_id} cannot keep its disk limit of {limit}: {disk.limit_obstacle}"
-    return Finding(Code.DISK_LIMIT_EXCEEDED, Severity.WARNING, text, (disk.node_id,))
+    return Finding(FindingCode.DISK_LIMIT_EXCEEDED, Severity.WARNING, text, (disk.node_id,))
 
 
 def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:
@@ -388,12 +390,12 @@ def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:
         f"{nodes_are(node_ids, 'broker')} enforcing the disk limit, which deleted the oldest "
         "records of the largest log topics within the last hour"
     )
-    return [Finding(Code.LIMIT_DELETED_RECORDS, Severity.OK, text, node_ids)]
+    return [Finding(FindingCode.LIMIT_DELETED_RECORDS, Severity.OK, text, node_ids)]
 
 
 def _not_sealing(disk: DiskFacts) -> Finding:
     text = f"on broker {disk.node_id}, {disk.sealing_obstacle}"
-    return Finding(Code.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
+    return Finding(FindingCode.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
 
 
 def _check_corruption(
@@ -408,7 +410,7 @@ def _check_corruption(
     ids = tuple(sorted({node_id for partition in offline for node_id in partition.damaged_ids}))
     state = f"corrupt on {'broker' if len(ids) == 1 else 'brokers'} {_listed(ids)}"
     [found] = _check_partitions(
-        Code.CORRUPT_PARTITIONS, Severity.CRITICAL, state, offline, may_name
+        FindingCode.CORRUPT_PARTITIONS, Severity.CRITICAL, state, offline, may_name
     )
     remedy = (
         "restore the file that the broker's log names, and run `millstream partition elect "
@@ -429,7 +431,9 @@ def _check_transactions(
         if partition.transaction_age_ms > _TRANSACTION_AGE_MS_MAX
     ]
     state = "held back by a transaction that has been open for over ten minutes"
-    findings = _check_partitions(Code.LONG_TRANSACTION, Severity.WARNING, state, held, may_name)
+    findings = _check_partitions(
+        FindingCode.LONG_TRANSACTION, Severity.WARNING, state, held, may_name
+    )
     return _with_command(findings, "transaction list")
 
 
@@ -439,7 +443,9 @@ def _check_retention(facts: ClusterFacts) -> list[Finding]:
     if facts.overdue_broker_ids:
         remedy = f"{restore_advice('log.retention.ms', -1)}, or finish the upgrade and"
         findings.append(
-            _lower_retention(Code.RETENTION_AWAITS_UPGRADE, facts.overdue_broker_ids, f": {remedy}")
+            _lower_retention(
+                FindingCode.RETENTION_AWAITS_UPGRADE, facts.overdue_broker_ids, f": {remedy}"
+            )
         )
     for setting, applied, configured in facts.retention:
         lower = {node_id: value for node_id, value in configured.items() if value != applied}
@@ -451,12 +457,12 @@ def _check_retention(facts: ClusterFacts) -> list[Finding]:
             noun = "node" if len(higher_ids) == 1 else "nodes"
             remedy += f" lower it on {noun} {_listed(higher_ids)} too and"
         detail = f" ({values} instead of {format_limit(setting, applied)}): {remedy}"
-        code = Code.RETENTION_MISMATCH if higher_ids else Code.RETENTION_UNCONFIRMED
+        code = FindingCode.RETENTION_MISMATCH if higher_ids else FindingCode.RETENTION_UNCONFIRMED
         findings.append(_lower_retention(code, lower, detail))
     return findings
 
 
-def _lower_retention(code: Code, node_ids: Collection[int], detail: str) -> Finding:
+def _lower_retention(code: FindingCode, node_ids: Collection[int], detail: str) -> Finding:
     ids = tuple(sorted(node_ids))
     subject = f"node {ids[0]} has" if len(ids) == 1 else f"nodes {_listed(ids)} have"
     text = f"{subject} a lower default retention, which is not applied{detail} {CONFIRM_TO_DELETE}"
@@ -482,10 +488,12 @@ def _check_voters(facts: ClusterFacts) -> list[Finding]:
         return []
     running = (node.node_id for node in facts.nodes if "metadata" in node.roles and not node.fenced)
     state = "not in the metadata quorum: run `millstream metadata quorum add`, or remove the role"
-    findings = _warn(Code.NOT_A_VOTER, set(running) - set(facts.voter_ids), "metadata node", state)
+    findings = _warn(
+        FindingCode.NOT_A_VOTER, set(running) - set(facts.voter_ids), "metadata node", state
+    )
     if len(facts.voter_ids) == 2:
         text = "the metadata quorum has two voters, and stops if either fails: add a third"
-        findings.append(Finding(Code.TWO_VOTERS, Severity.WARNING, text))
+        findings.append(Finding(FindingCode.TWO_VOTERS, Severity.WARNING, text))
     return findings
 
 
@@ -502,12 +510,12 @@ def _check_listeners(running: Sequence[NodeFacts]) -> list[Finding]:
     for (name, node_ids), settings in lacking.items():
         remedy = f"add it to {' and '.join(settings)}, and restart"
         state = f"missing the listener {name}, which other nodes have: {remedy}"
-        findings += _warn(Code.MISSING_LISTENER, node_ids, "node", state)
+        findings += _warn(FindingCode.MISSING_LISTENER, node_ids, "node", state)
     return findings
 
 
 def _check_partitions(
-    code: Code,
+    code: FindingCode,
     severity: Severity,
     state: str,
     partitions: Sequence[PartitionFacts],
@@ -526,7 +534,9 @@ def _check_partitions(
 
 def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[Finding]:
     brokers = [node for node in facts.nodes if "broker" in node.roles and not node.decommissioning]
-    layout = Layout({node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in brokers])
+    layout = BrokerLayout(
+        {node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in brokers]
+    )
     findings = []
     short = (
         partition.topic
@@ -537,16 +547,16 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
         count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
         named = examples(filter(may_name, topics), len(topics))
         text = f"{count} fewer than {layout.factor} replicas{named}"
-        finding = Finding(Code.LOW_REPLICATION_FACTOR, Severity.WARNING, text)
+        finding = Finding(FindingCode.LOW_REPLICATION_FACTOR, Severity.WARNING, text)
         findings += _with_command([finding], "cluster replicate")
     crowded = [
         partition for partition in facts.partitions if layout.is_crowded(partition.target_ids)
     ]
     state = "spread unevenly over racks"
-    uneven = _check_partitions(Code.UNEVEN_RACKS, Severity.WARNING, state, crowded, may_name)
+    uneven = _check_partitions(FindingCode.UNEVEN_RACKS, Severity.WARNING, state, crowded, may_name)
     findings += _with_command(uneven, "partition reassign --balance")
     findings += (
-        Finding(Code.SHARED_HOST, Severity.WARNING, text) for text in _check_hosts(brokers)
+        Finding(FindingCode.SHARED_HOST, Severity.WARNING, text) for text in _check_hosts(brokers)
     )
     return findings
 
@@ -594,7 +604,7 @@ def _listed(node_ids: Sequence[int]) -> str:
     return f"{', '.join(others)} and {last}" if others else last
 
 
-def _warn(code: Code, node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
+def _warn(code: FindingCode, node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
     """Return a warning such as ``brokers 2 and 3 are down``, unless there are no nodes."""
     if not node_ids:
         return []

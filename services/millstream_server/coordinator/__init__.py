@@ -1,0 +1,1 @@
+"""The coordinator role: consumer groups, committed offsets and transactions."""

@@ -10,7 +10,7 @@ from millstream_metadata.default_retention import OFFSETS_RETENTION_MINUTES
 from millstream_server.cluster.metadata_plane import NodePlane, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.admission import GroupAdmission
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.metrics import CoordinatorMetrics
 from millstream_server.coordinator.serving.calls import CoordinatorCalls
@@ -69,7 +69,7 @@ class CoordinatorApp:
             config.shards, identity, cluster, self._logs, clock, self._new_shard
         )
         self._truncated_logs = TruncatedLogs(self.shards, self._end_offsets)
-        self.admission = Admission(config)
+        self.admission = GroupAdmission(config)
         self._lags = GroupLags(
             identity.node_id, cluster, self.shards, self._end_offsets, config.lag_interval_ms
         )

@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry, Histogram
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupShards
 
@@ -76,7 +76,7 @@ class CoordinatorMetrics:
 class _GroupCollector(Collector):
     def __init__(
         self,
-        groups: Callable[[], Iterator[Group]],
+        groups: Callable[[], Iterator[ConsumerGroup]],
         shards: GroupShards,
         end_offsets: EndOffsets,
         metrics: CoordinatorMetrics,
@@ -127,7 +127,7 @@ class _GroupCollector(Collector):
             phases.add_metric([state], count)
         return phases
 
-    def _offsets(self, groups: list[Group], prefix: str) -> Iterable[Metric]:
+    def _offsets(self, groups: list[ConsumerGroup], prefix: str) -> Iterable[Metric]:
         labels = ["group", "topic", "partition"]
         offsets = GaugeMetricFamily(
             prefix + "committed_offset", "Offset of the next record to process.", labels=labels

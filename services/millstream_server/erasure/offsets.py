@@ -117,7 +117,7 @@ def _overlapping(runs: list[ErasedRun], start: int, end: int) -> list[ErasedRun]
 NO_OFFSETS = ErasedOffsets()
 
 
-class Erasure(Struct, frozen=True):
+class ConfirmedErasure(Struct, frozen=True):
     """The records of one confirmed erasure. Erasures are numbered from 1."""
 
     number: int
@@ -125,7 +125,7 @@ class Erasure(Struct, frozen=True):
 
 
 def erased_in(
-    erasures: Iterable[Erasure], topic_id: bytes, partition: int, after: int = 0
+    erasures: Iterable[ConfirmedErasure], topic_id: bytes, partition: int, after: int = 0
 ) -> ErasedOffsets:
     """Return the records of a partition that the erasures with numbers above ``after`` remove."""
     key = (topic_id, partition)

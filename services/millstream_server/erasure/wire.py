@@ -10,7 +10,12 @@ from itertools import accumulate
 
 from millstream.v1 import erasure_service_pb2 as pb
 from millstream.v1 import erasure_service_pb2_grpc as pb_grpc
-from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, Erasure, PartitionId
+from millstream_server.erasure.offsets import (
+    ConfirmedErasure,
+    ErasedOffsets,
+    ErasedRun,
+    PartitionId,
+)
 
 
 def encode_records(partitions: Mapping[PartitionId, ErasedOffsets]) -> pb.ErasedRecords:
@@ -31,7 +36,7 @@ def encode_records(partitions: Mapping[PartitionId, ErasedOffsets]) -> pb.Erased
     return records
 
 
-def decode_erasure(number: int, records: pb.ErasedRecords) -> Erasure:
+def decode_erasure(number: int, records: pb.ErasedRecords) -> ConfirmedErasure:
     """Return the erasure that has the records of a message."""
     partitions: defaultdict[PartitionId, list[ErasedRun]] = defaultdict(list)
     for runs in records.runs:
@@ -44,7 +49,7 @@ def decode_erasure(number: int, records: pb.ErasedRecords) -> Erasure:
     for each in records.unscanned:
         run = ErasedRun.through_epoch(each.start_offset, each.end_offset, each.last_epoch)
         partitions[each.topic_id, each.partition].append(run)
-    return Erasure(number, {key: ErasedOffsets(runs) for key, runs in partitions.items()})
+    return ConfirmedErasure(number, {key: ErasedOffsets(runs) for key, runs in partitions.items()})
 
 
 def record_count(records: pb.ErasedRecords) -> int:
@@ -57,7 +62,9 @@ def run_count(records: pb.ErasedRecords) -> int:
     return sum(len(runs.lengths) for runs in records.runs) // 2
 
 
-async def read_erasures(stub: "pb_grpc.ErasureServiceAsyncStub", after: int = 0) -> list[Erasure]:
+async def read_erasures(
+    stub: "pb_grpc.ErasureServiceAsyncStub", after: int = 0
+) -> list[ConfirmedErasure]:
     """Return a cluster's erasures with numbers above ``after``. Raises grpc.RpcError."""
     responses = stub.ReadErasures(pb.ReadErasuresRequest(after_number=after))
     return [decode_erasure(response.number, response.records) async for response in responses]

@@ -7,13 +7,13 @@ import structlog
 from millstream_metadata.metadata_version import BACKUP_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import ImportBackup
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup import points
 from millstream_server.backup.restoring.cluster import ClusterImport
-from millstream_server.backup.restoring.topics import Restore
+from millstream_server.backup.restoring.topics import PointRestore
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.runtime.system.interfaces import Clock
@@ -117,16 +117,16 @@ class BackupImport:
             if store is not self._store:
                 await store.close()
 
-    async def _find(self, store: ObjectStore, wanted: ImportBackup) -> Restore:
+    async def _find(self, store: ObjectStore, wanted: ImportBackup) -> PointRestore:
         origin = self._controller.image.backups.origin
         if origin is None:
             root, point = await points.find_backup(store, wanted.backup, _warn_of_choice)
-            return Restore(wanted.url, root, point, self._clock.wall_ms())
+            return PointRestore(wanted.url, root, point, self._clock.wall_ms())
         for name in await points.published_names(store, origin.root):
-            if (stem := Stem.parse(name)) and stem.sequence == origin.sequence:
+            if (stem := ObjectStem.parse(name)) and stem.sequence == origin.sequence:
                 point = await points.read_published(store, origin.root, name)
                 if point.cut_ms == origin.cut_ms:
-                    return Restore(wanted.url, origin.root, point, origin.time_ms)
+                    return PointRestore(wanted.url, origin.root, point, origin.time_ms)
         raise ServiceError(
             Reason.UNKNOWN_RESOURCE,
             f"{wanted.url} no longer has the point with which this restore began: "

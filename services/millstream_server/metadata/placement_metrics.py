@@ -6,7 +6,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from millstream_metadata.image import EMPTY_IMAGE, Image
-from millstream_metadata.partitions.redundancy import Layout
+from millstream_metadata.partitions.redundancy import BrokerLayout
 
 _GAUGES = (
     (
@@ -78,7 +78,7 @@ class PlacementCollector(Collector):
 
 def _counts(image: Image) -> tuple[int, ...]:
     unbalanced = leaderless = under_min = at_min = lagging = moving = recovering = low = crowded = 0
-    layout = Layout(
+    layout = BrokerLayout(
         {node_id: node.rack for node_id, node in image.nodes.items()},
         [node_id for node_id, node in image.nodes.items() if node.takes_replicas],
     )

@@ -23,7 +23,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.requests import PUBLIC_PACKAGE, unknown_field
-from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream, ServiceRows
 
 
 class ControllerServicer:
@@ -48,7 +48,7 @@ class ControllerServicer:
         self._identity = identity
         self._versions = versions
 
-    async def node_session(self, stream: Stream, caller: Caller) -> None:
+    async def node_session(self, stream: RequestStream, caller: Caller) -> None:
         """Register a node, and acknowledge its heartbeats until its session ends."""
         session: NodeSessionStream | None = None
         ended_here = False
@@ -162,7 +162,7 @@ def _check_known(request: pb.ExecuteRequest) -> None:
             raise ServiceError(Reason.UNSUPPORTED, sentence)
 
 
-async def _next_request(stream: Stream, session: NodeSessionStream) -> Any:
+async def _next_request(stream: RequestStream, session: NodeSessionStream) -> Any:
     """Read the next message. Raises ServiceError if the controller ends the session first."""
     reading = asyncio.get_running_loop().create_task(stream.read())
     try:
@@ -175,8 +175,8 @@ async def _next_request(stream: Stream, session: NodeSessionStream) -> Any:
         reading.cancel()
 
 
-def _internal(method: str, handler: Callable[[Any, Any, Caller], Any]) -> Row:
-    return Row(method, handler, Operation.CLUSTER_ACTION, always(CLUSTER))
+def _internal(method: str, handler: Callable[[Any, Any, Caller], Any]) -> MethodRow:
+    return MethodRow(method, handler, Operation.CLUSTER_ACTION, always(CLUSTER))
 
 
 def _quorum_message(
@@ -208,7 +208,7 @@ def _quorum_message(
     )
 
 
-CONTROLLER_SERVICE = Service(
+CONTROLLER_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["ControllerService"],
     _internal("NodeSession", ControllerServicer.node_session),
     _internal("WatchImage", ControllerServicer.watch_image),
@@ -217,7 +217,7 @@ CONTROLLER_SERVICE = Service(
     _internal("DescribeQuorum", ControllerServicer.describe_quorum),
     _internal("AlterQuorum", ControllerServicer.alter_quorum),
 )
-RAFT_SERVICE = Service(
+RAFT_SERVICE = ServiceRows(
     raft_pb2.DESCRIPTOR.services_by_name["RaftService"],
     _internal("SendMessages", RaftServicer.send_messages),
 )

@@ -18,14 +18,14 @@ from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.converter import ThreadedConverter
-from millstream_server.runtime.web.routes import Route
+from millstream_server.runtime.web.routes import HttpRoute
 
 
 class ProtocolReceiver(Protocol):
     """Connects one ingestion protocol to all listeners of a node."""
 
     @property
-    def routes(self) -> Sequence[Route[WebContext]]:
+    def routes(self) -> Sequence[HttpRoute[WebContext]]:
         """The HTTP routes. Each translates its request to a call in the node's table of calls."""
 
     def register(self, table: CallTable) -> None:

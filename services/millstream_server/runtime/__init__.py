@@ -1,0 +1,1 @@
+"""The gRPC and HTTP servers, monitoring, and access to the operating system."""

@@ -11,14 +11,14 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
-from millstream_server.search.context import SearchContext
-from millstream_server.search.leaders import Leaders
-from millstream_server.search.memory import MergeMemory
-from millstream_server.search.position import SearchPosition
-from millstream_server.search.request import check_query, starting_position
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.gather.leaders import Leaders
+from millstream_server.search.gather.memory import MergeMemory
+from millstream_server.search.gather.position import SearchPosition
+from millstream_server.search.gather.request import check_query, starting_position
+from millstream_server.search.gather.scope import Scope
+from millstream_server.search.gather.search import Search
 from millstream_server.search.results.aggregation import Aggregation
-from millstream_server.search.scope import Scope
-from millstream_server.search.search import Search
 
 _RETRY_AFTER_MS = 1000
 _WAITING_MAX = 256

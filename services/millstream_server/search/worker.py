@@ -8,7 +8,7 @@ from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.worker_process import serve
 from millstream_server.search.results.split_pieces import examine_split_lines
-from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.source import UnreadableError

@@ -64,7 +64,7 @@ from millstream_server.storage.model.errors import (
 )
 from millstream_server.storage.model.health import DirectoryHealth, is_temporary
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
@@ -386,7 +386,7 @@ class LogDirectory:
         segment.create()
         segments = SegmentList(self._files, folder, [segment], unsynced=True)
         epochs = self._epochs.get(name) or EpochHistory()
-        state = LogState(segments, start, start, start, epochs, Snapshot())
+        state = LogState(segments, start, start, start, epochs, ProducerSnapshot())
         log = self.logs[key] = Log(key, folder, config, state, self._parts)
         return log
 

@@ -6,7 +6,7 @@ offsets directly.
 
 from typing import cast
 
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from tests.checker.history import Send
 from tests.fakes.group_rules import check_group
 from tests.simulation.world.checks import Violation
@@ -93,7 +93,7 @@ class Groups:
                         self._world.count("draining_groups_with_old_topics")
                     self._look_at(group, machine.host, topics)
 
-    def _look_at(self, group: Group, host: str, topics: object) -> None:
+    def _look_at(self, group: ConsumerGroup, host: str, topics: object) -> None:
         try:
             check_group(group, topics)  # type: ignore[arg-type]
         except AssertionError as error:

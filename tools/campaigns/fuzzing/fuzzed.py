@@ -36,12 +36,12 @@ from millstream.transport.header_fields import (
 )
 from millstream.transport.windows import HeldBytes
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.runtime.transport.server_call import Priority
 from millstream_server.runtime.transport.server_connection import ServerConnection
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.search.language.parser import QueryError, parse_query
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from tests.log_formats import check_line
 from tools.campaigns.fuzzing import (
     fuzzed_jwt,
@@ -202,7 +202,10 @@ def check_query(data: bytes) -> None:
     must not exclude a record that matches."""
     text, _, value = data.partition(b"\n")
     with suppress(QueryError):
-        query, line = parse_query(text.decode(errors="replace")), Line("topic", None, value, ())
+        query, line = (
+            parse_query(text.decode(errors="replace")),
+            ParsedLine("topic", None, value, ()),
+        )
         interpret(line)
         if query is not None and query.matches(line):
             list(query.matched_texts(line))

@@ -3,7 +3,7 @@
 from base64 import b64encode
 from contextlib import suppress
 
-from millstream_metadata.security.state import ScramCredential
+from millstream_metadata.security_state import ScramCredential
 from millstream_server.kafka.sasl.messages import parse_bearer, parse_plain
 from millstream_server.runtime.network.node_name import named_node
 from millstream_server.runtime.network.node_secret import NodeSecret

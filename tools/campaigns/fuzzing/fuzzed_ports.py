@@ -26,7 +26,7 @@ from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Logi
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.time_budget import TimeBudget
@@ -58,7 +58,7 @@ class _Gate:
     def __init__(self) -> None:
         self.has_admitted = False
 
-    async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
+    async def admit(self, caller: Caller, row: MethodRow, context: Context) -> Caller:
         if not row.needs_login:
             return caller
         await asyncio.sleep(_VERIFICATION_S)
@@ -73,9 +73,9 @@ async def _describe_caller(servicer: object, request: Any, caller: Caller) -> An
     return pb.DescribeCallerResponse()
 
 
-_SECURITY_SERVICE = Service(
+_SECURITY_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["SecurityService"],
-    Row("DescribeCaller", _describe_caller, Operation.NONE, always()),
+    MethodRow("DescribeCaller", _describe_caller, Operation.NONE, always()),
 )
 
 

@@ -3,9 +3,10 @@
 from millstream._search import deep_json
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
+from millstream_metadata import security_records as records
 from millstream_metadata.commands.nodes import NODES_MAX
 from millstream_metadata.decisions.decision import ClusterDefaults
-from millstream_metadata.security import principals, records
+from millstream_metadata.security import principals
 from millstream_metadata.topics import topic_config, topic_name
 from millstream_raft.membership.changes import MEMBERS_MAX
 from millstream_server.alerts.decisions import announcer, condition
@@ -21,9 +22,9 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.logs.ingestion import line_service
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.decoding import DECOMPRESSED_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import PAIRS_MAX, PARTS_MAX
-from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
@@ -35,16 +36,17 @@ from millstream_server.runtime.transport import (
     screened_connection,
 )
 from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
-from millstream_server.search import request, scope, totals
-from millstream_server.search.fields import call
-from millstream_server.search.fields.tallying import pruning
-from millstream_server.search.fields.totals import _LISTED_BYTES_MAX
+from millstream_server.search import list_fields as call
+from millstream_server.search.gather import request, scope
 from millstream_server.search.language import parser
 from millstream_server.search.logql.calls.lines import _RESULT_MIB_MAX
 from millstream_server.search.logql.syntax.tokens import TOKENS_MAX
 from millstream_server.search.loki import parameters
-from millstream_server.search.patterns import listing
 from millstream_server.search.results import hits
+from millstream_server.search.results.counts import merge as totals
+from millstream_server.search.results.fields.merge import _LISTED_BYTES_MAX
+from millstream_server.search.results.fields.tallying import pruning
+from millstream_server.search.results.patterns import merge as listing
 from millstream_server.search.results.samples.merge import _POINTS_MAX
 from millstream_server.search.results.streams.merge import ITEMS_MAX
 from millstream_server.security.authentication.jwt import verification

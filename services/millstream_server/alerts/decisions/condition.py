@@ -9,7 +9,7 @@ from msgspec import Struct, msgpack
 
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.standing.windows.model import Gap, Key, LineRef, Window
+from millstream_server.search.standing.windows.model import Key, LineRef, QueryWindow, WindowGap
 
 #: The limit on the groups in a rule's state, which is stored as one record.
 GROUPS_MAX = 5_000
@@ -20,13 +20,13 @@ _Value = TypeVar("_Value")
 class RuleValues(Protocol):
     """The values of a rule over time. ``Series`` implements this."""
 
-    def window(self, end_ms: int) -> Window:
+    def window(self, end_ms: int) -> QueryWindow:
         """Return the window that ends at this time."""
 
-    def lookback(self, end_ms: int) -> Window:
+    def lookback(self, end_ms: int) -> QueryWindow:
         """Return the window together with the baseline before it."""
 
-    def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
+    def newest_lines(self, window: QueryWindow, key: Key) -> list[LineRef]:
         """Return the positions of a group's newest lines."""
 
 
@@ -52,18 +52,22 @@ class RuleCondition(ABC):
         #: The patterns of recent alerts, by their labels. They are log text, and never stored.
         self.signatures: dict[tuple[str, ...], Signature] = {}
 
-    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(
+        self, values: RuleValues, end_ms: int
+    ) -> Generator[None, None, tuple[WindowGap, ...]]:
         """Read the baseline if that is still necessary, and return the gaps that prevent it."""
         yield from ()
         return ()
 
     @abstractmethod
-    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+    def judge(
+        self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
+    ) -> WindowVerdict:
         """Judge a window, which may be incomplete. ``earlier`` has the decided windows that late
         lines may have changed, oldest first."""
 
 
-def alert_for(values: RuleValues, window: Window, key: Key, labels: tuple[str, ...]) -> Alert:
+def alert_for(values: RuleValues, window: QueryWindow, key: Key, labels: tuple[str, ...]) -> Alert:
     """Return an alert that begins with a window in which its group has lines."""
     group = window.groups[key]
     return Alert(

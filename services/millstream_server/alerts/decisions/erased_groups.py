@@ -12,7 +12,7 @@ import msgspec
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.alerts.decisions.wording import group_of
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.language.parser import parse_query, required_terms
 
 _EXAMPLES = ", such as "
@@ -93,7 +93,7 @@ class MatchingGroups(ErasedGroups):
         self._parts = [part for _, part in required_terms(query)]
 
     def _is_erased(self, group: Mapping[str, str | list[str]]) -> bool:
-        line = Line("", None, msgspec.json.encode(dict(group)), ())
+        line = ParsedLine("", None, msgspec.json.encode(dict(group)), ())
         # A negation matches without any text, and says nothing about the group.
         if self._term.matches(line) and any(self._term.matched_texts(line)):
             return True

@@ -24,7 +24,7 @@ from millstream_server.alerts.decisions.state import Alert, RuleState, Transitio
 from millstream_server.alerts.decisions.threshold import ThresholdCondition
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.runtime.text.time_formats import format_duration
-from millstream_server.search.standing.windows.model import Gap, Window
+from millstream_server.search.standing.windows.model import QueryWindow, WindowGap
 
 # The replay once a failure has been reported. All rules keep their lines in detail for as long as
 # any rule waits, so one unavailable partition would otherwise use up their memory.
@@ -47,7 +47,7 @@ _PATIENCE_MS = {
     "unavailable": 30_000,
     "no_topic": 30_000,
 }
-_TOO_MANY = Gap("cut", "it has too many groups to track; narrow its query or its fields")
+_TOO_MANY = WindowGap("cut", "it has too many groups to track; narrow its query or its fields")
 
 
 def initial_state(rule: EvaluatedRule) -> RuleState:
@@ -84,12 +84,12 @@ class RuleMachine:
         self.value: float | None = None
         self.has_decided = False
         #: The reason why the newest window is incomplete.
-        self.gap: Gap | None = None
+        self.gap: WindowGap | None = None
         #: The gaps of the last decided window.
-        self.window_gaps: Sequence[Gap] = ()
+        self.window_gaps: Sequence[WindowGap] = ()
         self._gap_since_ms = 0
-        self._lost_topic: Gap | None = None
-        self._rejection: Gap | None = None
+        self._lost_topic: WindowGap | None = None
+        self._rejection: WindowGap | None = None
 
     @property
     def oldest_end_ms(self) -> int:
@@ -132,7 +132,7 @@ class RuleMachine:
 
     def note_rejection(self, reason: str, now_ms: int) -> None:
         """Take note of why a partition rejects lines, if it does. Senders are retrying them."""
-        self._rejection = Gap("unavailable", reason) if reason else None
+        self._rejection = WindowGap("unavailable", reason) if reason else None
         if reason:
             note_outage(self.state, self.state.evaluated_ms, now_ms)
             self.has_changed = True
@@ -167,11 +167,11 @@ class RuleMachine:
         if not ends:
             if state.evaluated_ms > now_ms + FAILOVER_MS:
                 self._note_gap(
-                    Gap("behind", "the broker's clock is behind its last window"), now_ms
+                    WindowGap("behind", "the broker's clock is behind its last window"), now_ms
                 )
             return
         earlier = yield from self._windows(values, self.oldest_end_ms, ends[0])
-        gaps: Sequence[Gap] = ()
+        gaps: Sequence[WindowGap] = ()
         for end_ms in ends:
             gaps = unprepared = yield from self._condition.prepare(values, end_ms)
             if not unprepared:
@@ -190,12 +190,12 @@ class RuleMachine:
             yield
         self._note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
 
-    def skip(self, gap: Gap, now_ms: int) -> None:
+    def skip(self, gap: WindowGap, now_ms: int) -> None:
         """Conclude a tick without values. Its windows are not replayed."""
         self.state.evaluated_ms = now_ms
         self._note_gap(gap, now_ms)
 
-    def _note_gap(self, gap: Gap | None, now_ms: int) -> None:
+    def _note_gap(self, gap: WindowGap | None, now_ms: int) -> None:
         """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
         state = self.state
         if self.gap is None:
@@ -212,14 +212,18 @@ class RuleMachine:
             state.failure.message = gap.message
         self.announcer.catch_up(now_ms)
 
-    def _look_ahead(self, values: RuleValues, end_ms: int, gaps: Sequence[Gap]) -> Iterator[None]:
+    def _look_ahead(
+        self, values: RuleValues, end_ms: int, gaps: Sequence[WindowGap]
+    ) -> Iterator[None]:
         """Let the lines that are available fire, while older windows wait for the other lines."""
         if self.state.rule.kind == "silence" or any(gap.kind == "loading" for gap in gaps):
             return
         earlier = yield from self._windows(values, self._aligned(end_ms - LATE_MS), end_ms)
         self._decide(values, replace(values.window(end_ms), gaps=tuple(gaps)), earlier)
 
-    def _decide(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> list[Gap]:
+    def _decide(
+        self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
+    ) -> list[WindowGap]:
         state = self.state
         end_ms = window.end_ms
         verdict = self._condition.judge(values, window, earlier)
@@ -245,14 +249,14 @@ class RuleMachine:
 
     def _windows(
         self, values: RuleValues, first_ms: int, stop_ms: int
-    ) -> Generator[None, None, list[Window]]:
+    ) -> Generator[None, None, list[QueryWindow]]:
         windows = []
         for end_ms in range(first_ms, stop_ms, self.step_ms):
             windows.append(self._window(values, end_ms))
             yield
         return windows
 
-    def _window(self, values: RuleValues, end_ms: int) -> Window:
+    def _window(self, values: RuleValues, end_ms: int) -> QueryWindow:
         window = values.window(end_ms)
         own = [gap for gap in (self._lost_topic, self._rejection) if gap is not None]
         return replace(window, gaps=(*own, *window.gaps)) if own else window
@@ -261,13 +265,13 @@ class RuleMachine:
         return time_ms - time_ms % self.step_ms
 
 
-def _patience_ms(gap: Gap) -> int:
+def _patience_ms(gap: WindowGap) -> int:
     return _PATIENCE_MS.get(gap.kind, 0)
 
 
 def _covered_topics(
     state: RuleState, readable: Iterable[str], existing: Container[str]
-) -> tuple[dict[str, int], Gap | None]:
+) -> tuple[dict[str, int], WindowGap | None]:
     """Return the new value of ``RuleState.topics``, and a gap if one of them is now forbidden.
     A pattern would otherwise silently select the others. A deletion is deliberate, so a deleted
     topic is forgotten."""
@@ -280,4 +284,4 @@ def _covered_topics(
         f"{rule.owner} may no longer read the topic {denied[0]}; grant READ on it, edit the "
         f"rule, or take it over with `millstream alert adopt {rule.name}`"
     )
-    return topics | dict.fromkeys(denied, 0), Gap("denied", message)
+    return topics | dict.fromkeys(denied, 0), WindowGap("denied", message)

@@ -18,13 +18,13 @@ from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.state import RuleState
 from millstream_server.logs.patterns.novelty import recognize
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.standing.windows.model import Gap, Group, Key, Window
+from millstream_server.search.standing.windows.model import Key, QueryWindow, WindowGap, WindowGroup
 
 # Known patterns expire in this many steps for each length of the baseline.
 _EXPIRIES = 24
 
 
-def _signature_in(group: Group) -> Signature:
+def _signature_in(group: WindowGroup) -> Signature:
     """Return the signature of a group of a rule for new patterns."""
     return Signature(*group.labels[-2:])
 
@@ -38,7 +38,9 @@ class NewPatternCondition(RuleCondition):
         self._marks: set[int] = set()
         self._prepared_ms: int | None = None
 
-    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(
+        self, values: RuleValues, end_ms: int
+    ) -> Generator[None, None, tuple[WindowGap, ...]]:
         """Learn the patterns of the baseline, and forget those that have left it."""
         state = self._state
         prepared_ms = self._prepared_ms
@@ -67,7 +69,9 @@ class NewPatternCondition(RuleCondition):
         self._prepared_ms = end_ms
         return ()
 
-    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+    def judge(
+        self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
+    ) -> WindowVerdict:
         """Fire the new patterns, and resolve those that have stopped or are no longer new."""
         state = self._state
         verdict = WindowVerdict()
@@ -84,7 +88,7 @@ class NewPatternCondition(RuleCondition):
         return verdict
 
     def _discover(
-        self, values: RuleValues, window: Window, latest: Window, verdict: WindowVerdict
+        self, values: RuleValues, window: QueryWindow, latest: QueryWindow, verdict: WindowVerdict
     ) -> None:
         state = self._state
         for key, group in _by_first_line(window):
@@ -106,7 +110,7 @@ class NewPatternCondition(RuleCondition):
         return oldest_timely_ms(self._state) - self._step_ms
 
 
-def _by_first_line(window: Window) -> list[tuple[Key, Group]]:
+def _by_first_line(window: QueryWindow) -> list[tuple[Key, WindowGroup]]:
     groups = window.groups
     keys = sorted(groups, key=lambda key: (groups[key].first_ms, key))
     return [(key, groups[key]) for key in keys]

@@ -17,7 +17,7 @@ from millstream_server.alerts.decisions.condition import (
 from millstream_server.alerts.decisions.outages import oldest_timely_ms
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
-from millstream_server.search.standing.windows.model import Gap, Key, LineRef, Window
+from millstream_server.search.standing.windows.model import Key, LineRef, QueryWindow, WindowGap
 
 
 class _LastLine(NamedTuple):
@@ -35,7 +35,9 @@ class SilenceCondition(RuleCondition):
         self._last: dict[Key, _LastLine] = {}
         self._is_first = True
 
-    def prepare(self, values: RuleValues, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+    def prepare(
+        self, values: RuleValues, end_ms: int
+    ) -> Generator[None, None, tuple[WindowGap, ...]]:
         """Expect the groups that logged just before the rule was created."""
         state = self._state
         if state.expected is None and not state.rule.group_by:
@@ -50,7 +52,9 @@ class SilenceCondition(RuleCondition):
             yield
         return ()
 
-    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+    def judge(
+        self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
+    ) -> WindowVerdict:
         """Fire the expected groups that are silent, and resolve those that log again."""
         state = self._state
         end_ms = window.end_ms
@@ -88,7 +92,7 @@ class SilenceCondition(RuleCondition):
     def _expect(
         self,
         expected: dict[Key, tuple[str, ...]],
-        windows: Sequence[Window],
+        windows: Sequence[QueryWindow],
         verdict: WindowVerdict,
     ) -> None:
         """Add the groups that log now. Older lines come from an import, and lines without the
@@ -105,7 +109,7 @@ class SilenceCondition(RuleCondition):
         verdict.has_changed |= bool(added)
         verdict.has_too_many_groups = len(added) < len(new)
 
-    def _last_line(self, values: RuleValues, windows: Sequence[Window], key: Key) -> _LastLine:
+    def _last_line(self, values: RuleValues, windows: Sequence[QueryWindow], key: Key) -> _LastLine:
         unseen_ms = windows[-1].start_ms - 1
         known = self._last.get(key) or _LastLine(unseen_ms, unseen_ms)
         window = next((window for window in windows if key in window.groups), None)

@@ -14,7 +14,7 @@ from millstream_server.alerts.decisions.condition import (
     alert_for,
 )
 from millstream_server.alerts.decisions.state import Alert
-from millstream_server.search.standing.windows.model import Key, Window
+from millstream_server.search.standing.windows.model import Key, QueryWindow
 
 # Missing lines cannot have raised the count or these statistics.
 _MONOTONIC = ("", "max", "distinct")
@@ -23,7 +23,9 @@ _MONOTONIC = ("", "max", "distinct")
 class ThresholdCondition(RuleCondition):
     """Compares the value of each group with the rule's threshold."""
 
-    def judge(self, values: RuleValues, window: Window, earlier: Sequence[Window]) -> WindowVerdict:
+    def judge(
+        self, values: RuleValues, window: QueryWindow, earlier: Sequence[QueryWindow]
+    ) -> WindowVerdict:
         """Fire the groups above the threshold, and resolve the others in a complete window."""
         state = self._state
         numbers = (group.value for group in window.groups.values() if group.value is not None)
@@ -47,7 +49,7 @@ class ThresholdCondition(RuleCondition):
                 self._update(alert, window, key)
         return verdict
 
-    def _exceeding(self, window: Window) -> Iterator[Key]:
+    def _exceeding(self, window: QueryWindow) -> Iterator[Key]:
         state = self._state
         rule = self._state.rule
         is_reliable = window.is_complete or rule.statistic.partition("(")[0] in _MONOTONIC
@@ -67,7 +69,7 @@ class ThresholdCondition(RuleCondition):
         alert.hold_ms = end_ms + min(delay_ms, self._state.rule.window_ms) if delay_ms else 0
         return alert.late_ms != before
 
-    def _update(self, alert: Alert, window: Window, key: Key) -> None:
+    def _update(self, alert: Alert, window: QueryWindow, key: Key) -> None:
         group = window.groups.get(key)
         if group is not None:
             alert.count = group.count

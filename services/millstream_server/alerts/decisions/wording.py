@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from millstream_server.alerts.decisions.rule import EvaluatedRule
 from millstream_server.alerts.decisions.state import Alert, Status
-from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.fields import LineField
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 from millstream_server.search.language.groups import condition_for
@@ -53,7 +53,7 @@ def group_of(rule: EvaluatedRule, alert: Alert) -> dict[str, str]:
 
 def query_of(rule: EvaluatedRule, alert: Alert) -> str:
     """Return the query for the lines of an alert's group."""
-    terms = map(condition_for, map(Field, rule.group_by), alert.labels)
+    terms = map(condition_for, map(LineField, rule.group_by), alert.labels)
     return rule.narrowed(" ".join(terms))
 
 

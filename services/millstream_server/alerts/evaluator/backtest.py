@@ -13,7 +13,7 @@ from millstream_server.alerts.decisions.rule import EvaluatedRule, rule_of
 from millstream_server.alerts.decisions.status import firing_of
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
-from millstream_server.search.context import SearchContext
+from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.service import Searches
 from millstream_server.search.standing.service import past_series
 

@@ -14,7 +14,7 @@ from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.search.context import SearchContext
+from millstream_server.search.gather.context import SearchContext
 from millstream_server.security.authorization.authorizer import Authorizer
 
 

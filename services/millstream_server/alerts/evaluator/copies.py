@@ -20,7 +20,7 @@ from millstream_server.alerts.storage.history_lines import event_in
 from millstream_server.alerts.storage.records import EVENT, RULE, decode
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.erasure.wire import decode_erasure, encode_records
-from millstream_server.search.scope import Scope
+from millstream_server.search.gather.scope import Scope
 
 
 async def find_copies(

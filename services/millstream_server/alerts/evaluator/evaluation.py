@@ -30,7 +30,7 @@ from millstream_server.alerts.evaluator.overview import AlertOverview
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 if TYPE_CHECKING:
     from millstream_server.alerts.decisions.erased_groups import ErasedGroups
@@ -45,7 +45,7 @@ _RESTART_S = 5.0
 _BACKTESTS_MAX = 4
 
 
-class Evaluation(Collector):
+class AlertEvaluator(Collector):
     """One per broker, on the event loop."""
 
     def __init__(self, context: AlertContext) -> None:
@@ -254,9 +254,15 @@ class Evaluation(Collector):
         yield from delivery_metrics(catalog.destinations, deliveries)
 
 
-ALERT_EVALUATOR_SERVICE = Service(
+ALERT_EVALUATOR_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["AlertEvaluatorService"],
-    Row("GetEvaluation", Evaluation.get_evaluation, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("AppendHistory", Evaluation.append_history, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("ReadHistory", Evaluation.read_history, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
+        "GetEvaluation", AlertEvaluator.get_evaluation, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
+        "AppendHistory", AlertEvaluator.append_history, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
+        "ReadHistory", AlertEvaluator.read_history, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
 )

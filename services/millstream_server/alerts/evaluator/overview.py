@@ -6,7 +6,7 @@ from typing import NamedTuple
 from millstream.v1 import alert_service_pb2 as pb
 from millstream_protocol.v1.alert_evaluator_service_pb2 import GetEvaluationResponse
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
-from millstream_server.cluster.health_rules import Code, Finding, Severity
+from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 from millstream_server.runtime.text.quantities import counted
 
 _NAMED_MAX = 3
@@ -37,14 +37,18 @@ class AlertOverview(NamedTuple):
         """Yield the problems for the health check. A firing rule is no problem of the cluster."""
         if self.problem:
             text = f"alert rules are not evaluated: {self.problem}"
-            yield Finding(Code.NO_ALERT_EVALUATOR, Severity.CRITICAL, text)
+            yield Finding(FindingCode.NO_ALERT_EVALUATOR, Severity.CRITICAL, text)
         statuses = sorted(self.statuses().items())
         failing = [name for name, status in statuses if status.state == pb.ALERT_STATE_FAILING]
         doubtful_ids = {key for key, rule in self.report.rules.items() if rule.is_doubtful}
         doubtful = [name for name, _ in statuses if self.rules[name].rule_id in doubtful_ids]
         for code, names, predicate in (
-            (Code.ALERT_RULES_FAILING, failing, "cannot be evaluated"),
-            (Code.ALERT_RULES_DOUBTFUL, doubtful, "may have a mistake, such as a misspelt field"),
+            (FindingCode.ALERT_RULES_FAILING, failing, "cannot be evaluated"),
+            (
+                FindingCode.ALERT_RULES_DOUBTFUL,
+                doubtful,
+                "may have a mistake, such as a misspelt field",
+            ),
         ):
             if names:
                 subject = counted(len(names), "alert rule")
@@ -52,14 +56,16 @@ class AlertOverview(NamedTuple):
                 yield _advice(code, f"{subject}{examples} {predicate}: see `millstream alert list`")
         for name, error in sorted(self.report.delivery_errors.items()):
             text = f"the delivery of alerts to the destination {name} has failed: {error}"
-            yield _advice(Code.ALERT_DELIVERY_FAILING, text)
+            yield _advice(FindingCode.ALERT_DELIVERY_FAILING, text)
         if error := self.report.history_error:
-            yield _advice(Code.ALERT_HISTORY_INCOMPLETE, f"the alert history lacks events: {error}")
+            yield _advice(
+                FindingCode.ALERT_HISTORY_INCOMPLETE, f"the alert history lacks events: {error}"
+            )
 
 
 def _examples(names: Sequence[str]) -> str:
     return ", ".join(names[:_NAMED_MAX]) + (", …" if len(names) > _NAMED_MAX else "")
 
 
-def _advice(code: Code, text: str) -> Finding:
+def _advice(code: FindingCode, text: str) -> Finding:
     return Finding(code, Severity.WARNING, text, advisory=True)

@@ -13,10 +13,10 @@ from millstream_server.alerts.decisions.status import status_of
 from millstream_server.alerts.evaluator.context import AlertContext
 from millstream_server.alerts.owners import owner_caller
 from millstream_server.runtime.rpc.access import TOPIC
-from millstream_server.search.scope import Scope
-from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.gather.scope import Scope
+from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.service import StandingQueries
-from millstream_server.search.standing.windows.model import Gap
+from millstream_server.search.standing.windows.model import WindowGap
 
 _log = structlog.get_logger()
 # After this time, a rule is judged on the lines that have been read.
@@ -39,7 +39,7 @@ class RuleRunner:
         self._queries = queries
         self._on_events = on_events
         self.machine = machine
-        self._series: Series | None = None
+        self._series: StandingSeries | None = None
         self._task: asyncio.Task[None] | None = None
         #: The topics that the rule selects and that its owner may read, as of ``_image``.
         self.readable: set[str] = set()
@@ -68,7 +68,7 @@ class RuleRunner:
             self._series = None
             self._image = None
             self.readable = set()
-            self.machine.skip(Gap("denied", error.message), now_ms)
+            self.machine.skip(WindowGap("denied", error.message), now_ms)
             return
         if not is_held:
             self._task = tasks.create_task(self._evaluate(self._series, now_ms), name="alert-rule")
@@ -78,7 +78,7 @@ class RuleRunner:
         if self._task is not None:
             self._task.cancel()
 
-    def _register(self, now_ms: int) -> Series:
+    def _register(self, now_ms: int) -> StandingSeries:
         context = self._context
         rule = self.machine.state.rule
         image = self._context.cluster.image
@@ -91,7 +91,7 @@ class RuleRunner:
         self.machine.check_topics(self.readable, image.topic_ids)
         return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
 
-    async def _evaluate(self, series: Series, now_ms: int) -> None:
+    async def _evaluate(self, series: StandingSeries, now_ms: int) -> None:
         for _ in range(_READ_STEPS):
             if await self._queries.settled(self.machine.state.rule.rule_id, _READ_S / _READ_STEPS):
                 break
@@ -107,7 +107,7 @@ class RuleRunner:
             if not series.is_loading((self.machine.state.evaluated_ms // step_ms + 1) * step_ms):
                 await self._decide(series, now_ms)
 
-    def _prefer_if_due(self, series: Series, now_ms: int) -> None:
+    def _prefer_if_due(self, series: StandingSeries, now_ms: int) -> None:
         """Let the rule load before the others, unless it is a threshold that seems to stay OK."""
         state = self.machine.state
         rule = self.machine.state.rule
@@ -119,7 +119,7 @@ class RuleRunner:
     def _is_loading(self) -> bool:
         return self.machine.gap is not None and self.machine.gap.kind == "loading"
 
-    async def _decide(self, series: Series, now_ms: int) -> None:
+    async def _decide(self, series: StandingSeries, now_ms: int) -> None:
         machine = self.machine
         rule = self.machine.state.rule
         machine.note_rejection(series.rejection, now_ms)
@@ -131,6 +131,6 @@ class RuleRunner:
                 self._has_logged_error = True
                 _log.exception("cannot evaluate an alert rule", rule=rule.name)
             message = f"an internal error occurred ({type(error).__name__}); see the broker's log"
-            machine.skip(Gap("invalid", message), now_ms)
+            machine.skip(WindowGap("invalid", message), now_ms)
         if machine.events:
             self._on_events()

@@ -25,8 +25,8 @@ from millstream_server.alerts.serving.validation import (
 )
 from millstream_server.runtime.rpc.access import TOPIC
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search.request import check_query
-from millstream_server.search.scope import Scope, names_topic
+from millstream_server.search.gather.request import check_query
+from millstream_server.search.gather.scope import Scope, names_topic
 from millstream_server.search.standing.reading.topics import RULE_OWNER
 
 

@@ -10,9 +10,9 @@ from millstream_server.alerts.serving.validation import check_search
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.search.scope import ENTRIES_MAX, names_topic
+from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 
 
 class SavedSearchServicer:
@@ -87,21 +87,23 @@ def _searched(request: pb.SaveSearchRequest) -> list[Resource]:
     return [*topics(named), ANY_TOPIC]
 
 
-SAVED_SEARCH_SERVICE = Service(
+SAVED_SEARCH_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["SavedSearchService"],
-    Row(
+    MethodRow(
         "SaveSearch",
         SavedSearchServicer.save,
         Operation.READ,
         _searched,
         Audit(details=lambda request, _: {"search": clipped(request.search.name)}),
     ),
-    Row(
+    MethodRow(
         "DeleteSavedSearch",
         SavedSearchServicer.delete,
         Operation.READ,
         always(ANY_TOPIC),
         Audit(details=lambda request, _: {"search": clipped(request.name)}),
     ),
-    Row("ListSavedSearches", SavedSearchServicer.list_searches, Operation.READ, always(ANY_TOPIC)),
+    MethodRow(
+        "ListSavedSearches", SavedSearchServicer.list_searches, Operation.READ, always(ANY_TOPIC)
+    ),
 )

@@ -11,7 +11,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.security.principals import check_text, principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
-from millstream_server.alerts.evaluator.evaluation import Evaluation
+from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.alerts.permissions import CatalogPermissions
 from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.alerts.serving.validation import (
@@ -32,9 +32,9 @@ from millstream_server.runtime.rpc.access import (
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.search.scope import Scope, names_topic
+from millstream_server.search.gather.scope import Scope, names_topic
 
 _MUTE_MS_MAX = 366 * DAY_MS
 _TESTED_MS_MAX = 366 * DAY_MS
@@ -45,9 +45,9 @@ _REQUEST_BYTES_MAX = 2 * 1024 * 1024
 
 
 class AlertServicer:
-    """Checks requests and permissions. ``Evaluation`` supplies states, tests and the history."""
+    """Checks requests and permissions. ``AlertEvaluator`` supplies states, tests and history."""
 
-    def __init__(self, store: CatalogStore, evaluation: Evaluation, clock: Clock) -> None:
+    def __init__(self, store: CatalogStore, evaluation: AlertEvaluator, clock: Clock) -> None:
         self._store = store
         self._evaluation = evaluation
         self._clock = clock
@@ -280,9 +280,9 @@ def _named(key: str) -> Audit:
 _READER = Operation.READ, always(ANY_TOPIC)
 _ADMIN = Operation.ALTER, always(CLUSTER), _named("destination")
 
-ALERT_SERVICE = Service(
+ALERT_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["AlertService"],
-    Row(
+    MethodRow(
         "ApplyAlerts",
         AlertServicer.apply,
         Operation.READ,
@@ -291,10 +291,10 @@ ALERT_SERVICE = Service(
         quotas=(REQUESTS, SEARCH_TIME),
         request_bytes_max=_REQUEST_BYTES_MAX,
     ),
-    Row("DeleteAlertRule", AlertServicer.delete_rule, *_READER, _named("rule")),
-    Row("MuteAlertRule", AlertServicer.mute_rule, *_READER, Audit(details=_muted)),
-    Row("ListAlerts", AlertServicer.list_alerts, *_READER),
-    Row(
+    MethodRow("DeleteAlertRule", AlertServicer.delete_rule, *_READER, _named("rule")),
+    MethodRow("MuteAlertRule", AlertServicer.mute_rule, *_READER, Audit(details=_muted)),
+    MethodRow("ListAlerts", AlertServicer.list_alerts, *_READER),
+    MethodRow(
         "TestAlertRule",
         AlertServicer.test_rule,
         Operation.READ,
@@ -302,8 +302,8 @@ ALERT_SERVICE = Service(
         quotas=(REQUESTS, SEARCH_TIME),
         request_bytes_max=_REQUEST_BYTES_MAX,
     ),
-    Row("ListAlertHistory", AlertServicer.list_history, *_READER),
-    Row("ListAlertDestinations", AlertServicer.list_destinations, Operation.NONE, always()),
-    Row("DeleteAlertDestination", AlertServicer.delete_destination, *_ADMIN),
-    Row("TestAlertDestination", AlertServicer.test_destination, *_ADMIN),
+    MethodRow("ListAlertHistory", AlertServicer.list_history, *_READER),
+    MethodRow("ListAlertDestinations", AlertServicer.list_destinations, Operation.NONE, always()),
+    MethodRow("DeleteAlertDestination", AlertServicer.delete_destination, *_ADMIN),
+    MethodRow("TestAlertDestination", AlertServicer.test_destination, *_ADMIN),
 )

@@ -16,8 +16,8 @@ from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.alerts.serving.limits import ITEM_BYTES_MAX
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.request import check_query, starting_position
-from millstream_server.search.scope import Scope, names_topic
+from millstream_server.search.gather.request import check_query, starting_position
+from millstream_server.search.gather.scope import Scope, names_topic
 
 DAY_MS = 86_400_000
 _NAME_LENGTH_MAX = 100

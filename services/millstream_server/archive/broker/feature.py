@@ -32,14 +32,14 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Executor, Files
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.retention import Expired
+from millstream_server.storage.model.retention import ExpiredPart
 
 if TYPE_CHECKING:
-    from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.broker.archiving.archiver import Archiver
     from millstream_server.archive.broker.reading.reads import ArchivedReads
     from millstream_server.archive.broker.repairs.eviction_checks import EvictionChecks
     from millstream_server.archive.broker.state.context import ArchiverContext
+    from millstream_server.archive.marker.binding import ArchiveBinding
     from millstream_server.archive.store.interface import ObjectStore
 
 _log = structlog.get_logger()
@@ -72,7 +72,7 @@ class BrokerArchive:
         config = self._config
         if not config.url:
             return
-        from millstream_server.archive.binding import ArchiveBinding, startup_error
+        from millstream_server.archive.marker.binding import ArchiveBinding, startup_error
         from millstream_server.archive.store.errors import StoreError
         from millstream_server.archive.store.opening import open_store
 
@@ -256,7 +256,7 @@ class BrokerArchive:
 
     async def measure_expired(
         self, log: Log, proposed: ProposedRetention, lasting_bytes: int | None
-    ) -> Expired | None:
+    ) -> ExpiredPart | None:
         """Return what a retention would delete from both tiers, or None if that is unknown."""
         if self.binding is None:
             return None

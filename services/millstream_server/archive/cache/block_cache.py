@@ -23,9 +23,9 @@ from msgspec import Struct
 from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.archive.cache.requests import Bounds, coalesced, requests_for
 from millstream_server.sealing.format.cached import (
+    CachedExtent,
     CachedRanges,
-    Extent,
-    Missing,
+    MissingRanges,
     RemoteFile,
 )
 
@@ -56,7 +56,7 @@ class _CacheEntry(Struct, eq=False):
     end: int
     is_index: bool
     pins: int = 0
-    extent: Extent | None = None
+    extent: CachedExtent | None = None
     error: Exception | None = None
     # False once new readers can no longer find it.
     is_listed: bool = True
@@ -99,9 +99,9 @@ class BlockCache:
         """The disk space that the cache takes."""
         return self._rows.size_bytes + self._indexes.size_bytes
 
-    def lease(self, store: RangeSource) -> "Lease":
+    def lease(self, store: RangeSource) -> "CacheLease":
         """Begin to read from a store."""
-        return Lease(self, store)
+        return CacheLease(self, store)
 
     def object_keys(self) -> list[str]:
         """Return the keys of the objects that have cached ranges."""
@@ -184,7 +184,7 @@ class BlockCache:
                 if may_store and self._free(entry.disk_bytes, for_index=entry.is_index):
                     await self._store(entry, data)
                 if entry.extent is None and entry.pins:
-                    entry.extent = Extent(entry.position, entry.end, data=bytes(data))
+                    entry.extent = CachedExtent(entry.position, entry.end, data=bytes(data))
         except Exception as error:  # noqa: BLE001 - every waiter raises it
             entry.error = error
         finally:
@@ -217,7 +217,7 @@ class BlockCache:
         return size_bytes <= limit_bytes
 
 
-class Lease:
+class CacheLease:
     """The ranges that one job needs. They are not evicted until the lease is closed."""
 
     def __init__(self, cache: BlockCache, store: RangeSource) -> None:
@@ -247,14 +247,14 @@ class Lease:
                 extents.append(entry.extent)
         return CachedRanges(file, tuple(extents))
 
-    async def load(self, wanted: Iterable[Missing]) -> None:
+    async def load(self, wanted: Iterable[MissingRanges]) -> None:
         """Pin ranges, and wait until they are downloaded. Raises the errors of the store."""
         self._release(self._viewed)
         entries = [entry for missing in wanted for entry in self._begin(missing)]
         for entry in entries:
             await self._cache.wait_for(entry)
 
-    def _begin(self, missing: Missing) -> list[_CacheEntry]:
+    def _begin(self, missing: MissingRanges) -> list[_CacheEntry]:
         """Pin ranges, and begin their downloads."""
         cache = self._cache
         url = self._store.url

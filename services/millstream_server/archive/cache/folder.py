@@ -11,7 +11,7 @@ from functools import partial
 from typing import cast
 
 from millstream_server.runtime.system.interfaces import Executor, Files, T
-from millstream_server.sealing.format.cached import Extent, checksums_of
+from millstream_server.sealing.format.cached import CachedExtent, checksums_of
 
 # The name of the folder, in the log directory.
 CACHE_FOLDER = "archive-cache"
@@ -28,18 +28,18 @@ class CacheFolder:
         self._written = 0
         thread.submit(partial(files.remove_tree, path), _ignore)
 
-    async def write(self, position: int, data: memoryview) -> Extent:
+    async def write(self, position: int, data: memoryview) -> CachedExtent:
         """Store a downloaded range. Raises OSError."""
         self._written += 1
         return await self._run(
             partial(self._write, f"{self._path}/{self._written}", position, data)
         )
 
-    def remove(self, extent: Extent) -> None:
+    def remove(self, extent: CachedExtent) -> None:
         """Remove an extent's file. If that fails, the next start removes it."""
         self._thread.submit(partial(self._files.remove, extent.path), _ignore)
 
-    def _write(self, path: str, position: int, data: memoryview) -> Extent:
+    def _write(self, path: str, position: int, data: memoryview) -> CachedExtent:
         try:
             self._files.make_directory(self._path, private=True)
             with closing(self._files.open(path, create=True)) as file:
@@ -48,7 +48,7 @@ class CacheFolder:
             with suppress(OSError):
                 self._files.remove(path)
             raise
-        return Extent(position, position + len(data), path, checksums_of(bytes(data)))
+        return CachedExtent(position, position + len(data), path, checksums_of(bytes(data)))
 
     async def _run(self, job: Callable[[], T]) -> T:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()

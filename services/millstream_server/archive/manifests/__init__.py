@@ -1,1 +1,1 @@
-"""The names of archived objects, and the manifests that list them. No I/O."""
+"""The names of archived objects, and the manifests that list them. Only ``loader`` does I/O."""

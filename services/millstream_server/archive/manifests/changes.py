@@ -20,22 +20,22 @@ from msgspec import Struct
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
-    Head,
-    Page,
+    ManifestHead,
+    ManifestPage,
+    ManifestSpan,
     PageRef,
-    Span,
     SupersededObjects,
     encode,
     page_ref,
     pointer_to,
 )
-from millstream_server.archive.manifests.names import HEAD, PAGE, PartitionFolder, Stem
+from millstream_server.archive.manifests.names import HEAD, PAGE, ObjectStem, PartitionFolder
 
 #: The segments of pages, by the pages' names.
 Pages = Mapping[str, Sequence[ArchivedSegment]]
 
 
-class Change(Struct, frozen=True, kw_only=True):
+class ManifestChange(Struct, frozen=True, kw_only=True):
     """The changes of one commit, in the order in which they apply."""
 
     # Drops the segments that end at or below this offset.
@@ -49,7 +49,7 @@ class Change(Struct, frozen=True, kw_only=True):
     forgotten: frozenset[int] = frozenset()
 
 
-class Limits(Struct, frozen=True):
+class ManifestLimits(Struct, frozen=True):
     """The maximum number of segments in a head and in a page."""
 
     head_segments: int = 32
@@ -59,7 +59,7 @@ class Limits(Struct, frozen=True):
 class ManifestRevision(Struct, frozen=True):
     """A manifest that can be committed once its new objects are stored."""
 
-    head: Head
+    head: ManifestHead
     pointer: ArchivePointer
     # The content of the new pages, and then of the head, by name.
     objects: dict[str, bytes]
@@ -75,12 +75,12 @@ class PageNeededError(Exception):
 
 def revise(
     folder: PartitionFolder,
-    head: Head | None,
-    change: Change,
+    head: ManifestHead | None,
+    change: ManifestChange,
     pages: Pages,
-    stem: Stem,
+    stem: ObjectStem,
     now_ms: int,
-    limits: Limits,
+    limits: ManifestLimits,
 ) -> ManifestRevision:
     """Return the successor of ``head``, named by ``stem``. Raises PageNeededError, and ValueError
     if the change would leave a gap or replace only a part of a segment."""
@@ -97,7 +97,12 @@ class _HeadDraft:
     """A manifest during a change. *Opening* a page replaces it with its segments."""
 
     def __init__(
-        self, folder: PartitionFolder, head: Head | None, pages: Pages, stem: Stem, limits: Limits
+        self,
+        folder: PartitionFolder,
+        head: ManifestHead | None,
+        pages: Pages,
+        stem: ObjectStem,
+        limits: ManifestLimits,
     ) -> None:
         self._folder = folder
         self._pages = pages
@@ -149,7 +154,7 @@ class _HeadDraft:
                 raise ValueError(f"offsets {left.end_offset} to {right.base_offset} are missing")
         start_offset = self._spans[0].base_offset if self._spans else self._empty_offset
         newest = self._take_newest()
-        head = Head(
+        head = ManifestHead(
             name=f"{self._stem}{HEAD}",
             topic=self._folder.topic,
             topic_id=self._folder.topic_id.hex(),
@@ -167,7 +172,7 @@ class _HeadDraft:
         self._objects[head.name] = data
         return ManifestRevision(head, pointer_to(head, data), self._objects)
 
-    def _remove(self, matches: Callable[[Span], bool]) -> list[PageRef | ArchivedSegment]:
+    def _remove(self, matches: Callable[[ManifestSpan], bool]) -> list[PageRef | ArchivedSegment]:
         removed = [span for span in self._spans if matches(span)]
         self._spans = [span for span in self._spans if not matches(span)]
         self._removed += removed
@@ -226,7 +231,7 @@ class _HeadDraft:
     def _write_page(self, segments: Sequence[ArchivedSegment]) -> PageRef:
         folder = self._folder
         name = f"{self._stem}.{len(self._objects)}{PAGE}"
-        page = Page(
+        page = ManifestPage(
             topic_id=folder.topic_id.hex(), partition=folder.partition, segments=tuple(segments)
         )
         data = encode(page)

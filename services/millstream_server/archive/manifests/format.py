@@ -54,7 +54,7 @@ def ref_of(stored: StoredObject) -> ObjectRef:
     return ObjectRef(stored.name, stored.size_bytes, stored.crc32c)
 
 
-class Span(Struct, frozen=True, kw_only=True, gc=False):
+class ManifestSpan(Struct, frozen=True, kw_only=True, gc=False):
     """The totals of one or more consecutive segments."""
 
     # The first offset, and the one after the last.
@@ -70,7 +70,7 @@ class Span(Struct, frozen=True, kw_only=True, gc=False):
     oldest_ms: int | None
 
 
-class ArchivedSegment(Span, frozen=True, kw_only=True):
+class ArchivedSegment(ManifestSpan, frozen=True, kw_only=True):
     """A sealed segment in the archive. Its Parquet file has exactly the rows of its offsets, but
     its outline may begin with empty batches below them."""
 
@@ -97,7 +97,7 @@ class ArchivedSegment(Span, frozen=True, kw_only=True):
         return tuple(ref.name for ref in self.objects)
 
 
-class PageRef(Span, frozen=True, kw_only=True):
+class PageRef(ManifestSpan, frozen=True, kw_only=True):
     """A page, and the totals of its segments."""
 
     page: ObjectRef
@@ -114,13 +114,13 @@ class SupersededObjects(Struct, frozen=True):
     pages: tuple[PageRef, ...]
 
 
-class Document(Struct, frozen=True, kw_only=True):
+class StoredDocument(Struct, frozen=True, kw_only=True):
     """The content of a JSON object in a store."""
 
     format_version: int = FORMAT_VERSION
 
 
-class Page(Document, frozen=True, kw_only=True):
+class ManifestPage(StoredDocument, frozen=True, kw_only=True):
     """Consecutive older segments."""
 
     topic_id: str
@@ -128,7 +128,7 @@ class Page(Document, frozen=True, kw_only=True):
     segments: Annotated[tuple[ArchivedSegment, ...], Meta(min_length=1)]
 
 
-class Head(Document, frozen=True, kw_only=True):
+class ManifestHead(StoredDocument, frozen=True, kw_only=True):
     """One version of a manifest. Its pages and then its segments cover exactly its offsets."""
 
     name: _Name
@@ -151,27 +151,27 @@ class Head(Document, frozen=True, kw_only=True):
         return *self.pages, *self.segments
 
 
-class _AbortedDocument(Document, frozen=True, kw_only=True):
+class _AbortedDocument(StoredDocument, frozen=True, kw_only=True):
     transactions: tuple[AbortedTransaction, ...]
 
 
-_Decoded = TypeVar("_Decoded", bound=Document)
+_Decoded = TypeVar("_Decoded", bound=StoredDocument)
 
 
-def encode(document: Document) -> bytes:
+def encode(document: StoredDocument) -> bytes:
     """Return a document as one line of JSON."""
     return json.encode(document)
 
 
-def decode_head(data: bytes) -> Head:
+def decode_head(data: bytes) -> ManifestHead:
     """Parse a head. Raises CorruptManifestError and NewerFormatError."""
-    head = decode(data, Head)
+    head = decode(data, ManifestHead)
     if not covers_exactly(head.spans, head.start_offset, head.end_offset):
         raise CorruptManifestError("its segments do not cover its offsets")
     return head
 
 
-def covers_exactly(spans: Sequence[Span], start_offset: int, end_offset: int) -> bool:
+def covers_exactly(spans: Sequence[ManifestSpan], start_offset: int, end_offset: int) -> bool:
     """Return True if each span begins where the one before it ends, and together they reach from
     one offset to the other."""
     starts = [*(span.base_offset for span in spans), end_offset]
@@ -179,9 +179,9 @@ def covers_exactly(spans: Sequence[Span], start_offset: int, end_offset: int) ->
     return starts == previous_ends
 
 
-def decode_page(data: bytes) -> Page:
+def decode_page(data: bytes) -> ManifestPage:
     """Parse a page. Raises CorruptManifestError and NewerFormatError."""
-    page = decode(data, Page)
+    page = decode(data, ManifestPage)
     if any(left.end_offset != right.base_offset for left, right in pairwise(page.segments)):
         raise CorruptManifestError("its segments are not consecutive")
     return page
@@ -200,7 +200,7 @@ def decode_aborted(data: bytes) -> tuple[AbortedTransaction, ...]:
 def decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
     """Parse a document. Raises CorruptManifestError and NewerFormatError."""
     try:
-        version = json.decode(data, type=Document).format_version
+        version = json.decode(data, type=StoredDocument).format_version
         if version > FORMAT_VERSION:
             raise NewerFormatError(
                 f"the manifest has format {version}: upgrade this node to read it"
@@ -210,14 +210,14 @@ def decode(data: bytes, kind: type[_Decoded]) -> _Decoded:
         raise CorruptManifestError(str(error)) from None
 
 
-def page_ref(name: str, page: Page, data: bytes) -> PageRef:
+def page_ref(name: str, page: ManifestPage, data: bytes) -> PageRef:
     """Return the reference to a page whose encoded form is ``data``."""
     segments = page.segments
     total = total_of(segments, segments[0].base_offset, segments[-1].end_offset)
     return PageRef(page=ObjectRef.of(name, data), segment_count=len(segments), **asdict(total))
 
 
-def pointer_to(head: Head, data: bytes) -> ArchivePointer:
+def pointer_to(head: ManifestHead, data: bytes) -> ArchivePointer:
     """Return the pointer to a head whose encoded form is ``data``."""
     total = total_of(head.spans, head.start_offset, head.end_offset)
     epochs = head.segments[-1].epochs if head.segments else ()
@@ -239,10 +239,10 @@ def pointer_to(head: Head, data: bytes) -> ArchivePointer:
     )
 
 
-def total_of(spans: Sequence[Span], base_offset: int, end_offset: int) -> Span:
+def total_of(spans: Sequence[ManifestSpan], base_offset: int, end_offset: int) -> ManifestSpan:
     """Return the totals of the spans that cover a range of offsets."""
     oldest = [span.oldest_ms for span in spans if span.oldest_ms is not None]
-    return Span(
+    return ManifestSpan(
         base_offset=base_offset,
         end_offset=end_offset,
         size_bytes=sum(span.size_bytes for span in spans),

@@ -85,7 +85,7 @@ class PartitionFolder(Struct, frozen=True):
         return f"{self.published_path}/{head_name}"
 
 
-class Stem(NamedTuple):
+class ObjectStem(NamedTuple):
     """An object's name without its suffix. Names sort by sequence number."""
 
     # The sequence number of the head that the object is written for.
@@ -95,12 +95,12 @@ class Stem(NamedTuple):
     token: str
 
     @classmethod
-    def new(cls, sequence: int, leader_epoch: int, random: Random) -> "Stem":
+    def new(cls, sequence: int, leader_epoch: int, random: Random) -> "ObjectStem":
         """Return a stem that has never been used."""
         return cls(sequence, leader_epoch, random.randbytes(8).hex())
 
     @classmethod
-    def parse(cls, key: str) -> "Stem | None":
+    def parse(cls, key: str) -> "ObjectStem | None":
         """Return the stem of a name or a key, or None if no broker can have written it."""
         found = _NAME.match(key.rpartition("/")[2])
         if found is None:

@@ -23,9 +23,9 @@ from millstream_server.archive.store.bucket_clients import (
     BucketClients,
     ObstoreClient,
 )
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.archive.store.interface import Listed, ObjectStore
-from millstream_server.archive.store.location import Location
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
+from millstream_server.archive.store.interface import ListedObject, ObjectStore
+from millstream_server.archive.store.location import StoreLocation
 from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import UnsupportedListingError
@@ -43,7 +43,12 @@ _ABORT_WAIT_S = 3
 _NO_LISTING_STATUSES = (400, 403, 404, 405, 501)
 _log = structlog.get_logger()
 # A deletion that fails with one of these causes may have succeeded for its other keys.
-_CAUSES_OF_ONE_KEY = (Cause.MISSING_OBJECT, Cause.DENIED, Cause.LOCKED, Cause.FAILED)
+_CAUSES_OF_ONE_KEY = (
+    StoreErrorCause.MISSING_OBJECT,
+    StoreErrorCause.DENIED,
+    StoreErrorCause.LOCKED,
+    StoreErrorCause.FAILED,
+)
 
 
 class PartDigests:
@@ -84,7 +89,7 @@ class BucketStore(ObjectStore):
     def __init__(
         self,
         url: str,
-        location: Location,
+        location: StoreLocation,
         config: Mapping[str, str],
         environment: Mapping[str, str],
         timeout_ms: int,
@@ -141,7 +146,7 @@ class BucketStore(ObjectStore):
             if isinstance(error, HTTPError) and error.code in _NO_LISTING_STATUSES:
                 return None
             message = f"cannot list the versions in {self.url}: {error}"
-            raise StoreError(Cause.FAILED, message) from None
+            raise StoreError(StoreErrorCause.FAILED, message) from None
 
     async def _write(self, key: str, source: UploadSource) -> None:
         is_large = source.size > SINGLE_REQUEST_BYTES_MAX
@@ -212,7 +217,7 @@ class BucketStore(ObjectStore):
             await self._threads.run(partial(stored.add, data))
         if stored.etag() != sent.etag():
             await self.delete([key])
-            raise StoreError(Cause.FAILED, "the server stored other bytes than were sent")
+            raise StoreError(StoreErrorCause.FAILED, "the server stored other bytes than were sent")
 
     async def _read(self, key: str) -> bytes:
         async def read(client: ObstoreClient, _: object) -> bytes:
@@ -244,7 +249,7 @@ class BucketStore(ObjectStore):
 
         return await self._clients.send(RequestKind.READ, read)
 
-    async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
+    async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[ListedObject]]:
         stream: AsyncIterator[Sequence[ObjectMeta]] | None = None
 
         async def next_page(client: ObstoreClient, _: object) -> "Sequence[ObjectMeta] | None":
@@ -262,7 +267,9 @@ class BucketStore(ObjectStore):
         while page := await self._clients.send(RequestKind.READ, next_page):
             start_after = page[-1]["path"]
             yield [
-                Listed(meta["path"], meta["size"], int(meta["last_modified"].timestamp() * 1e3))
+                ListedObject(
+                    meta["path"], meta["size"], int(meta["last_modified"].timestamp() * 1e3)
+                )
                 for meta in page
                 if meta["path"] > first_key  # Some servers ignore start-after.
             ]
@@ -291,7 +298,7 @@ class BucketStore(ObjectStore):
                 if result is not None and not isinstance(result, MissingObjectError)
             }
         for error in errors.values():
-            if error.cause is Cause.BUSY:
+            if error.cause is StoreErrorCause.BUSY:
                 raise error  # The whole batch is retried.
         return errors
 

@@ -8,9 +8,9 @@ from obstore.store import AzureStore, GCSStore, S3Store
 
 from millstream_server.archive.store.bucket_options import secrets_in, with_renewed_keys
 from millstream_server.archive.store.diagnosis import diagnose, redacted, response_in
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import SLOWEST_BYTES_PER_S
-from millstream_server.archive.store.location import Location
+from millstream_server.archive.store.location import StoreLocation
 from millstream_server.archive.store.signed_requests import MultipartUploads
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.archive.store.version_listing import VersionListing
@@ -42,7 +42,7 @@ class BucketClients:
 
     def __init__(
         self,
-        location: Location,
+        location: StoreLocation,
         config: Mapping[str, str],
         environment: Mapping[str, str],
         timeout_ms: int,
@@ -107,7 +107,9 @@ class BucketClients:
     def _diagnose(self, request: RequestKind, error: Exception) -> StoreError:
         failure = diagnose(str(error), self._secrets)
         # Azure reports a missing key inside the response to a batch, in a format of its own.
-        is_missing = isinstance(error, FileNotFoundError) and failure.cause is Cause.FAILED
+        is_missing = (
+            isinstance(error, FileNotFoundError) and failure.cause is StoreErrorCause.FAILED
+        )
         return MissingObjectError() if request is RequestKind.DELETE and is_missing else failure
 
     async def _renew_keys(self) -> None:
@@ -137,4 +139,6 @@ class BucketClients:
                 retry_config={"max_retries": 2, "retry_timeout": self._timeout / 4},
             )
         except _CLIENT_ERRORS as error:
-            raise StoreError(Cause.MISCONFIGURED, redacted(str(error), self._secrets)) from None
+            raise StoreError(
+                StoreErrorCause.MISCONFIGURED, redacted(str(error), self._secrets)
+            ) from None

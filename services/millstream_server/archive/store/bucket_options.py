@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.location import check_endpoint, check_region
 
 _ENDPOINT_VARIABLES = {
@@ -53,12 +53,14 @@ def client_config(
             if name in config:
                 config[name] = check(config[name])
         except ValueError as error:
-            raise StoreError(Cause.MISCONFIGURED, f"the {name} {error}") from None
+            raise StoreError(StoreErrorCause.MISCONFIGURED, f"the {name} {error}") from None
     if endpoint and scheme == "s3":
         # Without keys, obstore asks EC2 for the machine's role, which no other server accepts.
         has_credentials = "access_key_id" in config or _first(environment, *_KEYLESS_VARIABLES)
         if not (has_credentials or str(urlsplit(endpoint).hostname).endswith(_AWS_DOMAINS)):
-            raise StoreError(Cause.CREDENTIALS, f"there are no credentials for {endpoint}")
+            raise StoreError(
+                StoreErrorCause.CREDENTIALS, f"there are no credentials for {endpoint}"
+            )
         # obstore prefers this key, and would take it from the environment.
         config["aws_endpoint_url_s3"] = config["endpoint"]
     return config
@@ -100,9 +102,11 @@ def _s3_keys(values: Mapping[str, str]) -> dict[str, str]:
         if value:
             keys[name] = value
     if keys and not keys.keys() >= {"access_key_id", "secret_access_key"}:
-        raise StoreError(Cause.CREDENTIALS, "the access key id or the secret access key is missing")
+        raise StoreError(
+            StoreErrorCause.CREDENTIALS, "the access key id or the secret access key is missing"
+        )
     if not all(value.isprintable() for value in keys.values()):
-        raise StoreError(Cause.CREDENTIALS, "the credentials contain a control character")
+        raise StoreError(StoreErrorCause.CREDENTIALS, "the credentials contain a control character")
     return keys
 
 
@@ -123,12 +127,14 @@ def _profile(environment: Mapping[str, str]) -> dict[str, str]:
         try:
             parser.read(path, encoding="utf-8")
         except (configparser.Error, UnicodeError):
-            raise StoreError(Cause.MISCONFIGURED, f"{path} is not a valid INI file") from None
+            raise StoreError(
+                StoreErrorCause.MISCONFIGURED, f"{path} is not a valid INI file"
+            ) from None
         for section in filter(parser.has_section, (name, f"profile {name}")):
             profile |= {key.upper(): value for key, value in parser.items(section)}
     if selected and "AWS_ACCESS_KEY_ID" not in profile:
         raise StoreError(
-            Cause.CREDENTIALS,
+            StoreErrorCause.CREDENTIALS,
             f"the AWS profile {name} has no access keys, and profiles with SSO or a role are not "
             "supported",
         )

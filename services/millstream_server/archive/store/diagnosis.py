@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 
 _DETAIL_LENGTH_MAX = 300
 _DEBUG_HEADING = "\n\nDebug source:"
@@ -19,9 +19,9 @@ _STATUS = r"status code: (\d{3}[^:]*)"
 _CODE = r"(?:<Code>|\(code: )(\w+)"
 _MESSAGE = r"<Message>([^<]*)"
 _CODES = {
-    Cause.MISSING_OBJECT: ("NoSuchKey", "NoSuchVersion", "BlobNotFound"),
-    Cause.MISSING_BUCKET: ("NoSuchBucket", "ContainerNotFound", "InvalidBucketName"),
-    Cause.CREDENTIALS: (
+    StoreErrorCause.MISSING_OBJECT: ("NoSuchKey", "NoSuchVersion", "BlobNotFound"),
+    StoreErrorCause.MISSING_BUCKET: ("NoSuchBucket", "ContainerNotFound", "InvalidBucketName"),
+    StoreErrorCause.CREDENTIALS: (
         "InvalidAccessKeyId",
         "SignatureDoesNotMatch",
         "ExpiredToken",
@@ -29,17 +29,23 @@ _CODES = {
         "InvalidTokenId",
         "AuthenticationFailed",
     ),
-    Cause.DENIED: ("AccessDenied",),
-    Cause.WRONG_REGION: (
+    StoreErrorCause.DENIED: ("AccessDenied",),
+    StoreErrorCause.WRONG_REGION: (
         "PermanentRedirect",
         "InvalidRegion",
         "IllegalLocationConstraintException",
     ),
-    Cause.WRONG_CLOCK: ("RequestTimeTooSkewed",),
-    Cause.FULL: ("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"),
-    Cause.BUSY: ("SlowDown", "ServerBusy", "InternalError", "RequestTimeout", "OperationAborted"),
-    Cause.COLD: ("InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"),
-    Cause.LOCKED: (
+    StoreErrorCause.WRONG_CLOCK: ("RequestTimeTooSkewed",),
+    StoreErrorCause.FULL: ("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"),
+    StoreErrorCause.BUSY: (
+        "SlowDown",
+        "ServerBusy",
+        "InternalError",
+        "RequestTimeout",
+        "OperationAborted",
+    ),
+    StoreErrorCause.COLD: ("InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"),
+    StoreErrorCause.LOCKED: (
         "ObjectLocked",
         "ObjectLockedByBucketPolicy",
         "RetentionPolicyNotMet",
@@ -52,26 +58,26 @@ _CODES = {
 # Amazon S3 and MinIO report a lock with a general code.
 _LOCK_MESSAGE = re.compile(r"(?i)protected by object lock|WORM protected")
 _STATUSES = {
-    "301": Cause.WRONG_REGION,
-    "401": Cause.CREDENTIALS,
-    "403": Cause.DENIED,
-    "416": Cause.CORRUPT,
-    "429": Cause.BUSY,
-    "503": Cause.BUSY,
-    "507": Cause.FULL,
+    "301": StoreErrorCause.WRONG_REGION,
+    "401": StoreErrorCause.CREDENTIALS,
+    "403": StoreErrorCause.DENIED,
+    "416": StoreErrorCause.CORRUPT,
+    "429": StoreErrorCause.BUSY,
+    "503": StoreErrorCause.BUSY,
+    "507": StoreErrorCause.FULL,
 }
 _SUMMARIES = {
-    Cause.MISSING_BUCKET: "the bucket does not exist",
-    Cause.CREDENTIALS: "the server rejected the credentials",
-    Cause.DENIED: "access is denied",
-    Cause.WRONG_REGION: "the bucket is in another region",
-    Cause.WRONG_CLOCK: "this machine's clock differs from the server's",
-    Cause.FULL: "the bucket is full",
-    Cause.BUSY: "the server is busy",
-    Cause.COLD: "the object is in a cold storage class",
-    Cause.LOCKED: "the object is locked",
-    Cause.CORRUPT: "the object is shorter than expected",
-    Cause.FAILED: "the server failed the request",
+    StoreErrorCause.MISSING_BUCKET: "the bucket does not exist",
+    StoreErrorCause.CREDENTIALS: "the server rejected the credentials",
+    StoreErrorCause.DENIED: "access is denied",
+    StoreErrorCause.WRONG_REGION: "the bucket is in another region",
+    StoreErrorCause.WRONG_CLOCK: "this machine's clock differs from the server's",
+    StoreErrorCause.FULL: "the bucket is full",
+    StoreErrorCause.BUSY: "the server is busy",
+    StoreErrorCause.COLD: "the object is in a cold storage class",
+    StoreErrorCause.LOCKED: "the object is locked",
+    StoreErrorCause.CORRUPT: "the object is shorter than expected",
+    StoreErrorCause.FAILED: "the server failed the request",
 }
 _CREDENTIAL_REQUEST = re.compile(
     r"token request|/latest/(api/token|meta-data/)|//169\.254\.|AssumeRoleWithWebIdentity"
@@ -100,17 +106,17 @@ def diagnose(text: str, secrets: Sequence[str]) -> StoreError:
     code = _find(_CODE, summary)
     if _CREDENTIAL_REQUEST.search(summary):
         return StoreError(
-            Cause.CREDENTIALS,
+            StoreErrorCause.CREDENTIALS,
             "the environment has no keys, and the cloud issued no credentials "
             f"({code or status or 'no response'})",
         )
     if "redirect without LOCATION" in summary:
-        return StoreError(Cause.WRONG_REGION, _SUMMARIES[Cause.WRONG_REGION])
+        return StoreError(StoreErrorCause.WRONG_REGION, _SUMMARIES[StoreErrorCause.WRONG_REGION])
     if status or code:
         return _diagnose_response(summary, status, code, secrets)
     if "HTTP error" in summary:
         return _diagnose_connection(summary, debug)
-    return StoreError(Cause.FAILED, redacted(summary, secrets))
+    return StoreError(StoreErrorCause.FAILED, redacted(summary, secrets))
 
 
 def redacted(text: str, secrets: Sequence[str]) -> str:
@@ -124,18 +130,22 @@ def _diagnose_response(summary: str, status: str, code: str, secrets: Sequence[s
     message = html.unescape(_find(_MESSAGE, summary))
     cause = next(
         (cause for cause, codes in _CODES.items() if code in codes),
-        _STATUSES.get(status[:3], Cause.FAILED),
+        _STATUSES.get(status[:3], StoreErrorCause.FAILED),
     )
     if _LOCK_MESSAGE.search(summary):
-        cause = Cause.LOCKED
+        cause = StoreErrorCause.LOCKED
     if code == "AuthorizationHeaderMalformed":
-        cause = Cause.WRONG_REGION if "region" in summary else Cause.CREDENTIALS
+        cause = StoreErrorCause.WRONG_REGION if "region" in summary else StoreErrorCause.CREDENTIALS
     # The response to HEAD has no code. Any other 404 without one may come from a load balancer.
-    if cause is Cause.MISSING_OBJECT or (status[:3] == "404" and "performing HEAD" in summary):
+    if cause is StoreErrorCause.MISSING_OBJECT or (
+        status[:3] == "404" and "performing HEAD" in summary
+    ):
         return MissingObjectError()
-    if not code and cause is Cause.FAILED:
+    if not code and cause is StoreErrorCause.FAILED:
         hint = "; it expects https" if "to an HTTPS server" in summary else ""
-        return StoreError(Cause.UNREACHABLE, f"the endpoint responded with {status}{hint}")
+        return StoreError(
+            StoreErrorCause.UNREACHABLE, f"the endpoint responded with {status}{hint}"
+        )
     detail = ": ".join(filter(None, (code or status, redacted(message, secrets).rstrip("."))))
     return StoreError(cause, f"{_SUMMARIES[cause]} ({detail})")
 
@@ -144,7 +154,9 @@ def _diagnose_connection(summary: str, debug: str) -> StoreError:
     server = _find(r"https?://(?:[^/\s]*@)?([^/?\s]+)", summary) or "the server"
     problem = _find(r"InvalidCertificate\(\s*(\w+)", debug)
     if problem:
-        return StoreError(Cause.UNTRUSTED, f"the certificate of {server} is invalid ({problem})")
+        return StoreError(
+            StoreErrorCause.UNTRUSTED, f"the certificate of {server} is invalid ({problem})"
+        )
     if "InvalidContentType" in debug:
         reason = "it does not use TLS, so its endpoint must begin with http://"
     elif "dns error" in debug:
@@ -153,7 +165,7 @@ def _diagnose_connection(summary: str, debug: str) -> StoreError:
         reason = "the connection timed out"
     else:
         reason = _find(r'Os \{[^}]*message: "([^"]+)"', debug) or "the connection was closed"
-    return StoreError(Cause.UNREACHABLE, f"{server} is unreachable: {reason}")
+    return StoreError(StoreErrorCause.UNREACHABLE, f"{server} is unreachable: {reason}")
 
 
 def _find(pattern: str, text: str) -> str:

@@ -3,7 +3,7 @@
 from enum import Enum
 
 
-class Cause(Enum):
+class StoreErrorCause(Enum):
     """Why a request failed. Each value is the action that the operator should take."""
 
     MISSING_OBJECT = "restore the object, and check that no lifecycle rule deletes objects"
@@ -38,13 +38,13 @@ class Cause(Enum):
 
 
 #: The causes that no retry will change.
-LOST = (Cause.MISSING_OBJECT, Cause.CORRUPT)
+LOST = (StoreErrorCause.MISSING_OBJECT, StoreErrorCause.CORRUPT)
 
 
 class StoreError(Exception):
     """A request failed. A failed write or deletion may still take effect, but never in part."""
 
-    def __init__(self, cause: Cause, message: str) -> None:
+    def __init__(self, cause: StoreErrorCause, message: str) -> None:
         super().__init__(message)
         self.cause = cause
 
@@ -55,7 +55,7 @@ class StoreError(Exception):
 
     def prefixed(self, prefix: str) -> "StoreError":
         """Return the same error with a prefix before its message."""
-        if self.cause is Cause.MISSING_OBJECT:
+        if self.cause is StoreErrorCause.MISSING_OBJECT:
             return MissingObjectError(f"{prefix}: {self}")
         return StoreError(self.cause, f"{prefix}: {self}")
 
@@ -64,7 +64,7 @@ class MissingObjectError(StoreError):
     """The store responded that it has no object with this key."""
 
     def __init__(self, message: str = "the object does not exist") -> None:
-        super().__init__(Cause.MISSING_OBJECT, message)
+        super().__init__(StoreErrorCause.MISSING_OBJECT, message)
 
 
 class CorruptSourceError(Exception):

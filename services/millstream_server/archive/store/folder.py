@@ -22,8 +22,8 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
-from millstream_server.archive.store.interface import Listed, ObjectStore
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
+from millstream_server.archive.store.interface import ListedObject, ObjectStore
 from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
 from millstream_server.runtime.system.interfaces import T
@@ -43,14 +43,14 @@ _PAGE_KEYS = 1000
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY
 _MISSING = (FileNotFoundError, NotADirectoryError)
 _CAUSES = {
-    errno.EROFS: Cause.READ_ONLY,
-    errno.EACCES: Cause.DENIED,
-    errno.EPERM: Cause.DENIED,
-    errno.ENOSPC: Cause.FULL,
-    errno.EDQUOT: Cause.FULL,
-    errno.ESTALE: Cause.MISSING_FOLDER,
-    errno.ENOTCONN: Cause.MISSING_FOLDER,
-    errno.ETIMEDOUT: Cause.TIMEOUT,
+    errno.EROFS: StoreErrorCause.READ_ONLY,
+    errno.EACCES: StoreErrorCause.DENIED,
+    errno.EPERM: StoreErrorCause.DENIED,
+    errno.ENOSPC: StoreErrorCause.FULL,
+    errno.EDQUOT: StoreErrorCause.FULL,
+    errno.ESTALE: StoreErrorCause.MISSING_FOLDER,
+    errno.ENOTCONN: StoreErrorCause.MISSING_FOLDER,
+    errno.ETIMEDOUT: StoreErrorCause.TIMEOUT,
 }
 
 
@@ -92,7 +92,7 @@ class FolderStore(ObjectStore):
     async def _size(self, key: str) -> int:
         return await self._use_object(key, SystemFile.size)
 
-    async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]:
+    async def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[ListedObject]]:
         pending = [folder]
         while pending:
             current = pending.pop()
@@ -140,7 +140,8 @@ class FolderStore(ObjectStore):
                 with self._root() as root:
                     if needs_marker and self.marker_key and not _describe(proofs, root):
                         raise StoreError(
-                            Cause.WRONG_ARCHIVE, f"the folder lacks the marker {self.marker_key}"
+                            StoreErrorCause.WRONG_ARCHIVE,
+                            f"the folder lacks the marker {self.marker_key}",
                         )
                     return job(root)
             except OSError as error:
@@ -154,12 +155,16 @@ class FolderStore(ObjectStore):
             try:
                 root = stack.enter_context(_opened(self._path, _FOLDER, None))
             except _MISSING:
-                raise StoreError(Cause.MISSING_FOLDER, f"there is no folder {self._path}") from None
+                raise StoreError(
+                    StoreErrorCause.MISSING_FOLDER, f"there is no folder {self._path}"
+                ) from None
             yield root
 
 
 def _store_error(error: OSError) -> StoreError:
-    return StoreError(_CAUSES.get(error.errno or 0, Cause.FAILED), error.strerror or str(error))
+    return StoreError(
+        _CAUSES.get(error.errno or 0, StoreErrorCause.FAILED), error.strerror or str(error)
+    )
 
 
 @contextlib.contextmanager
@@ -283,13 +288,13 @@ def _scan(folder: str, root: int) -> tuple[list[str], list[str]]:
     return folders, keys
 
 
-def _describe(keys: Sequence[str], root: int) -> list[Listed]:
+def _describe(keys: Sequence[str], root: int) -> list[ListedObject]:
     """Describe the objects that exist."""
     page = []
     for key in keys:
         with contextlib.suppress(*_MISSING):
             found = os.stat(key, dir_fd=root)
-            page.append(Listed(key, found.st_size, found.st_mtime_ns // 1_000_000))
+            page.append(ListedObject(key, found.st_size, found.st_mtime_ns // 1_000_000))
     return page
 
 
@@ -297,7 +302,7 @@ def _delete(keys: Sequence[str], cancelled: threading.Event, root: int) -> dict[
     errors = {}
     for key in keys:
         if cancelled.is_set():
-            raise StoreError(Cause.FAILED, "the deletion was cancelled")
+            raise StoreError(StoreErrorCause.FAILED, "the deletion was cancelled")
         try:
             with contextlib.suppress(*_MISSING):
                 os.unlink(key, dir_fd=root)

@@ -8,7 +8,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.source import FilePart, UploadedPart, UploadSource
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.system.interfaces import T
@@ -27,7 +27,7 @@ _DELETE_KEYS_MAX = 250
 _VERBS = {"put": "write", "get": "read", "head": "find", "list": "list", "delete": "delete"}
 
 
-class Listed(Struct, frozen=True):
+class ListedObject(Struct, frozen=True):
     """An object in a listing. ``modified_ms`` comes from the store's clock."""
 
     key: str
@@ -82,7 +82,8 @@ class ObjectStore(ABC):
         if size != source.size:
             self.counters.failures["put"] += 1
             raise StoreError(
-                Cause.FAILED, f"{self.url}/{key} has {size} bytes after an upload of {source.size}"
+                StoreErrorCause.FAILED,
+                f"{self.url}/{key} has {size} bytes after an upload of {source.size}",
             )
         return source.stored
 
@@ -100,7 +101,7 @@ class ObjectStore(ABC):
         async def read() -> memoryview:
             data = await self._read_range(key, position, length)
             if len(data) != length:
-                raise StoreError(Cause.CORRUPT, "the object is shorter than expected")
+                raise StoreError(StoreErrorCause.CORRUPT, "the object is shorter than expected")
             return data
 
         data = await self._perform("get", key, read, length)
@@ -125,14 +126,14 @@ class ObjectStore(ABC):
         has a deadline, but the whole call has none."""
         return None
 
-    async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[Listed]:
+    async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[ListedObject]:
         """Yield the objects in a folder and its subfolders whose keys are greater than
         ``start_after``, in any order. The empty string is the top folder."""
         folder = folder.removesuffix("/")
         pages = self._pages(folder, start_after)
         last_key = start_after
 
-        async def next_page() -> list[Listed] | None:
+        async def next_page() -> list[ListedObject] | None:
             nonlocal pages
             try:
                 return await anext(pages, None)
@@ -207,19 +208,22 @@ class ObjectStore(ABC):
             except StoreError as error:
                 self._note_storage_class(operation, key, error.cause)
                 pause_s = backoff.next_s()
-                if error.cause is not Cause.BUSY or loop.time() + pause_s > last_attempt_s:
+                if (
+                    error.cause is not StoreErrorCause.BUSY
+                    or loop.time() + pause_s > last_attempt_s
+                ):
                     raise
             else:
                 self._note_storage_class(operation, key, None)
                 return result
             await asyncio.sleep(pause_s)
 
-    def _note_storage_class(self, operation: str, key: str, cause: Cause | None) -> None:
+    def _note_storage_class(self, operation: str, key: str, cause: StoreErrorCause | None) -> None:
         if operation != "get":
             return
-        if cause in (None, Cause.MISSING_OBJECT):
+        if cause in (None, StoreErrorCause.MISSING_OBJECT):
             self.cold_keys.discard(key)
-        elif cause is Cause.COLD and len(self.cold_keys) < _COLD_KEYS_MAX:
+        elif cause is StoreErrorCause.COLD and len(self.cold_keys) < _COLD_KEYS_MAX:
             self.cold_keys.add(key)
 
     @contextlib.asynccontextmanager
@@ -235,7 +239,9 @@ class ObjectStore(ABC):
                 async with asyncio.timeout(limit_s):
                     yield
             except TimeoutError:
-                raise StoreError(Cause.TIMEOUT, f"no response within {limit_s:.0f} s") from None
+                raise StoreError(
+                    StoreErrorCause.TIMEOUT, f"no response within {limit_s:.0f} s"
+                ) from None
         except StoreError as error:
             self.counters.failures[operation] += not isinstance(error, MissingObjectError)
             raise self._explain(operation, key, error) from None
@@ -263,7 +269,7 @@ class ObjectStore(ABC):
     async def _size(self, key: str) -> int: ...
 
     @abstractmethod
-    def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[Listed]]: ...
+    def _pages(self, folder: str, start_after: str) -> AsyncIterator[list[ListedObject]]: ...
 
     @abstractmethod
     async def _folders(self, folder: str) -> list[str]: ...
@@ -279,7 +285,7 @@ def _is_key(key: str) -> bool:
 
 
 def _bad_key() -> StoreError:
-    return StoreError(Cause.CORRUPT, "this is not a valid key")
+    return StoreError(StoreErrorCause.CORRUPT, "this is not a valid key")
 
 
-__all__ = ["FilePart", "Listed", "ObjectStore", "StoreCounters", "UploadedPart"]
+__all__ = ["FilePart", "ListedObject", "ObjectStore", "StoreCounters", "UploadedPart"]

@@ -9,7 +9,7 @@ from msgspec import Struct
 _FORMS = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER"
 
 
-class Location(Struct, frozen=True):
+class StoreLocation(Struct, frozen=True):
     """A parsed URL. ``path`` is a prefix in the bucket, or the absolute path of a folder."""
 
     scheme: str
@@ -17,7 +17,7 @@ class Location(Struct, frozen=True):
     path: str
 
 
-def parse_url(url: str) -> Location:
+def parse_url(url: str) -> StoreLocation:
     """Parse a store's URL. Raises ValueError."""
     scheme, separator, rest = url.partition("://")
     if not separator or scheme not in ("s3", "gs", "az", "file") or not unquote(url).isprintable():
@@ -28,7 +28,7 @@ def parse_url(url: str) -> Location:
     if scheme == "file":
         if bucket or not path:
             raise ValueError("must name a folder by its absolute path, as in file:///mnt/archive")
-        return Location(scheme, "", posixpath.normpath(f"/{path}"))
+        return StoreLocation(scheme, "", posixpath.normpath(f"/{path}"))
     if set(rest) & set("@?#"):
         raise ValueError("must not contain credentials or options; set them in the environment")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", bucket):
@@ -38,7 +38,7 @@ def parse_url(url: str) -> Location:
         )
     if path and not {"", ".", ".."}.isdisjoint(path.split("/")):
         raise ValueError("must not have '.', '..' or an empty part in its prefix")
-    return Location(scheme, bucket, path)
+    return StoreLocation(scheme, bucket, path)
 
 
 def check_endpoint(endpoint: str) -> str:

@@ -12,7 +12,7 @@ command that removes all noncurrent versions removes that one too.
 from collections.abc import Iterable
 from contextlib import suppress
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 
 _FIRST_CONTENT = b"Millstream checks whether this bucket keeps old versions.\n"
@@ -51,7 +51,7 @@ async def old_versions_remain(
     folders = [data] if topic_ids is None else [f"{data}/{each.hex()}" for each in topic_ids]
     times_ms = [each.modified_ms async for each in store.objects(witnesses) if each.key == key]
     if not times_ms:
-        raise StoreError(Cause.FAILED, f"the listing of {store.url} still lacks {key}")
+        raise StoreError(StoreErrorCause.FAILED, f"the listing of {store.url} still lacks {key}")
     remain = await store.has_old_versions(folders, times_ms[0])
     return await _has_first_version(store, key, content) if remain is None else remain
 
@@ -72,7 +72,7 @@ async def _ensure_witness(store: ObjectStore, key: str, *, had_objects: bool) ->
         await store.put(key, content)
     except StoreError as error:
         # A later call overwrites the witness. Until then, its first version can still be read.
-        if error.cause is not Cause.LOCKED:
+        if error.cause is not StoreErrorCause.LOCKED:
             raise
     return content
 
@@ -87,6 +87,6 @@ async def _has_first_version(store: ObjectStore, key: str, content: bytes) -> bo
     except MissingObjectError:
         return False
     except StoreError as error:
-        if error.cause is not Cause.DENIED:
+        if error.cause is not StoreErrorCause.DENIED:
             raise
         return True  # The bucket has assigned a version, and nothing shows that it is gone.

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.folder import FolderStore
 from millstream_server.archive.store.interface import PATIENCE_MS, TIMEOUT_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
@@ -28,7 +28,7 @@ def open_store(
     try:
         location = parse_url(url)
     except ValueError as error:
-        raise StoreError(Cause.MISCONFIGURED, f"the URL {error}") from None
+        raise StoreError(StoreErrorCause.MISCONFIGURED, f"the URL {error}") from None
     url = url.rstrip("/")
     if location.scheme == "file":
         return FolderStore(url, location.path, timeout_ms)
@@ -57,9 +57,10 @@ async def probe(store: ObjectStore, key: str) -> None:
         raise
     errors = await store.delete([key])
     # A bucket that locks new objects allows their deletion later.
-    if errors and errors[key].cause is not Cause.LOCKED:
+    if errors and errors[key].cause is not StoreErrorCause.LOCKED:
         raise errors[key]
     if not is_readable or key not in keys:
         raise StoreError(
-            Cause.FAILED, f"{store.url} does not return an object that was just written to it"
+            StoreErrorCause.FAILED,
+            f"{store.url} does not return an object that was just written to it",
         )

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlsplit
 from urllib.request import HTTPRedirectHandler, Request, build_opener
 from xml.etree import ElementTree
 
-from millstream_server.archive.store.location import Location
+from millstream_server.archive.store.location import StoreLocation
 
 _TIMEOUT_S = 10
 _ALGORITHM = "AWS4-HMAC-SHA256"
@@ -25,7 +25,7 @@ class _NoRedirects(HTTPRedirectHandler):
 class SignedRequests:
     """``config`` must have access keys. The methods raise OSError, HTTPException and ParseError."""
 
-    def __init__(self, location: Location, config: Mapping[str, str]) -> None:
+    def __init__(self, location: StoreLocation, config: Mapping[str, str]) -> None:
         self._config = config
         self._prefix = f"{location.path}/" if location.path else ""
         endpoint = config.get("endpoint", f"https://s3.{config['region']}.amazonaws.com")

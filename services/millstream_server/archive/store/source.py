@@ -6,7 +6,7 @@ from functools import partial
 import google_crc32c
 from msgspec import Struct
 
-from millstream_server.archive.store.errors import Cause, CorruptSourceError, StoreError
+from millstream_server.archive.store.errors import CorruptSourceError, StoreError, StoreErrorCause
 from millstream_server.runtime.system.interfaces import File
 
 _CHUNK_BYTES = 1024 * 1024
@@ -65,7 +65,7 @@ class UploadSource:
 
     def _check_open(self) -> None:
         if self._is_closed:
-            raise StoreError(Cause.FAILED, "the upload was cancelled")
+            raise StoreError(StoreErrorCause.FAILED, "the upload was cancelled")
 
     def _read_parts(self) -> Iterator[bytes]:
         stored: list[UploadedPart] = []

@@ -22,31 +22,37 @@ import structlog
 from msgspec.structs import asdict, replace
 
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef, encode
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.copying.draft import ManifestDraft
 from millstream_server.backup.copying.objects import LostEntriesError, PartitionObjects, reading
 from millstream_server.backup.copying.plan import CopyPlan, joined_epochs
 from millstream_server.backup.copying.sharing import ReportDefect
 from millstream_server.backup.copying.update import CompactedError, DraftUpdate
-from millstream_server.backup.format.manifest import Chunk, EntryPage, Gap, Manifest, offsets_of
+from millstream_server.backup.format.manifest import (
+    BackupChunk,
+    BackupGap,
+    BackupManifest,
+    EntryPage,
+    offsets_of,
+)
 from millstream_server.backup.format.names import MANIFEST
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.loader import BackupLoader, Offload
 from millstream_server.backup.source import LogSource
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 _log = structlog.get_logger()
 
 #: Stores a sealed segment again under a new stem, without some records.
 RewriteSegment = Callable[
-    [PartitionFolder, ArchivedSegment, ErasedOffsets, Stem], Awaitable[ArchivedSegment]
+    [PartitionFolder, ArchivedSegment, ErasedOffsets, ObjectStem], Awaitable[ArchivedSegment]
 ]
 
 
-class Copier:
+class LogCopier:
     """Copies partitions into one store. It deletes nothing, and keeps no state between copies."""
 
     def __init__(
@@ -91,7 +97,7 @@ class Copier:
         if old is None:
             assert source is not None
             start = min(source.state.log_start_offset, source.state.end_offset)
-            old = Manifest(start_offset=start, log_start_offset=start, end_offset=start)
+            old = BackupManifest(start_offset=start, log_start_offset=start, end_offset=start)
         objects = PartitionObjects(
             self._loader, self._offload, self._random, folder, plan.sequence, plan.erased(folder)
         )
@@ -124,7 +130,7 @@ class _CopyAttempt:
         self,
         objects: PartitionObjects,
         previous: PartitionBackup | None,
-        old: Manifest,
+        old: BackupManifest,
         plan: CopyPlan,
         report_defect: ReportDefect,
     ) -> None:
@@ -164,7 +170,7 @@ class _CopyAttempt:
         gaps = self._draft.missing(OffsetRange(manifest.start_offset, manifest.end_offset))
         if gaps:
             for gap in gaps:
-                await self._draft.put(Gap(base_offset=gap.start, end_offset=gap.stop))
+                await self._draft.put(BackupGap(base_offset=gap.start, end_offset=gap.stop))
             await self._draft.settle(gaps[-1].start, manifest.open_transactions)
             offset = max(manifest.log_start_offset, gaps[-1].stop)
             self._next = replace(manifest, log_start_offset=offset)
@@ -179,7 +185,7 @@ class _CopyAttempt:
             lambda span: erased.overlaps(span.base_offset, span.end_offset),
         )
         async for entry in affected:
-            if isinstance(entry, Chunk):
+            if isinstance(entry, BackupChunk):
                 await self._draft.put(await objects.rewrite(entry, offsets_of(entry)))
             elif isinstance(entry, ArchivedSegment):
                 with reading(entry):
@@ -263,7 +269,7 @@ class _CopyAttempt:
         await self._draft.remove(OffsetRange(0, offset))
         self._next = replace(manifest, start_offset=offset, trims=trims)
 
-    def _manifest(self) -> Manifest:
+    def _manifest(self) -> BackupManifest:
         spans = self._draft.spans
         manifest = self._next
         epochs = EpochHistory(manifest.epochs)
@@ -273,7 +279,7 @@ class _CopyAttempt:
         pages = tuple(span for span in spans if isinstance(span, PageRef))
         return replace(manifest, pages=pages, epochs=epochs.entries, **asdict(EntryPage.of(spans)))
 
-    async def _store(self, manifest: Manifest) -> PartitionBackup:
+    async def _store(self, manifest: BackupManifest) -> PartitionBackup:
         previous = self._previous
         if previous and manifest == self._old and previous.manifest.name not in self._plan.lost:
             ref = previous.manifest

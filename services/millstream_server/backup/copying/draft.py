@@ -11,33 +11,33 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
 
-from millstream_server.archive.loader import between
-from millstream_server.archive.manifests.format import PageRef, Span
+from millstream_server.archive.manifests.format import ManifestSpan, PageRef
+from millstream_server.archive.manifests.loader import between
 from millstream_server.backup.copying.objects import PartitionObjects
-from millstream_server.backup.copying.plan import Limits, mergeable_count
+from millstream_server.backup.copying.plan import BackupLimits, mergeable_count
 from millstream_server.backup.format.manifest import (
-    Chunk,
-    Entry,
-    Gap,
+    BackupChunk,
+    BackupEntry,
+    BackupGap,
     OpenTransaction,
     UnsharedRange,
     offsets_of,
 )
 from millstream_server.backup.format.names import is_backup_object
-from millstream_server.erasure.offset_ranges import OffsetRange, uncovered
 from millstream_server.storage.model.aborted import AbortedTransaction
+from millstream_server.storage.model.offset_ranges import OffsetRange, uncovered
 
 
 class ManifestDraft:
     """Sorted pages and entries. Unlike a manifest, a draft may lack some offsets."""
 
-    def __init__(self, objects: PartitionObjects, spans: Sequence[PageRef | Entry]) -> None:
+    def __init__(self, objects: PartitionObjects, spans: Sequence[PageRef | BackupEntry]) -> None:
         self.objects = objects
-        self.spans: list[PageRef | Entry] = list(spans)
+        self.spans: list[PageRef | BackupEntry] = list(spans)
 
     async def entries(
-        self, offsets: OffsetRange, where: Callable[[Span], bool] | None = None
-    ) -> AsyncIterator[Entry]:
+        self, offsets: OffsetRange, where: Callable[[ManifestSpan], bool] | None = None
+    ) -> AsyncIterator[BackupEntry]:
         """Yield the entries that overlap some offsets. The caller may replace them meanwhile."""
         for span in between(self.spans, offsets.start, offsets.stop):
             if where is not None and not where(span):
@@ -47,12 +47,12 @@ class ManifestDraft:
                 if where is None or where(entry):
                     yield entry
 
-    async def entry_at(self, offset: int) -> Entry | None:
+    async def entry_at(self, offset: int) -> BackupEntry | None:
         """Return the entry that covers an offset."""
         found = [entry async for entry in self.entries(OffsetRange(offset, offset + 1))]
         return found[0] if found else None
 
-    async def entry_around(self, offset: int) -> Entry | None:
+    async def entry_around(self, offset: int) -> BackupEntry | None:
         """Return the entry that covers both an offset and the one before it."""
         around = self.entries(
             OffsetRange(offset, offset + 1), lambda span: span.base_offset < offset
@@ -65,7 +65,7 @@ class ManifestDraft:
         spans = between(self.spans, offsets.start, offsets.stop)
         return uncovered(offsets, map(offsets_of, spans))
 
-    async def put(self, *spans: PageRef | Entry) -> None:
+    async def put(self, *spans: PageRef | BackupEntry) -> None:
         """Add consecutive spans, in place of any that have their offsets."""
         offsets = OffsetRange(spans[0].base_offset, spans[-1].end_offset)
         await self.remove(offsets)
@@ -80,13 +80,13 @@ class ManifestDraft:
             if isinstance(span, PageRef) and span.base_offset < border:
                 self.spans[self._positions(offsets_of(span))] = await self.objects.page(span)
         positions = self._positions(offsets)
-        rests: list[Entry] = []
+        rests: list[BackupEntry] = []
         for span in self.spans[positions]:
             for rest in uncovered(offsets_of(span), [offsets]):
-                if isinstance(span, Chunk):
+                if isinstance(span, BackupChunk):
                     rests.append(await self.objects.rewrite(span, rest))
-                elif isinstance(span, Gap):
-                    rests.append(Gap(base_offset=rest.start, end_offset=rest.stop))
+                elif isinstance(span, BackupGap):
+                    rests.append(BackupGap(base_offset=rest.start, end_offset=rest.stop))
         self.spans[positions] = rests
 
     def _positions(self, offsets: OffsetRange) -> slice:
@@ -104,7 +104,7 @@ class ManifestDraft:
             if each.first_offset < end_offset
         ]
         async for entry in self.entries(OffsetRange(0, end_offset)):
-            if isinstance(entry, Chunk) and entry.is_transactional:
+            if isinstance(entry, BackupChunk) and entry.is_transactional:
                 await self.put(await self.objects.settle(entry, aborted))
 
     async def remove_lost(self, names: frozenset[str]) -> list[UnsharedRange]:
@@ -124,11 +124,11 @@ class ManifestDraft:
                     shared.append(UnsharedRange(offsets.start, offsets.stop))
         return shared
 
-    async def merge_chunks(self, limits: Limits) -> None:
+    async def merge_chunks(self, limits: BackupLimits) -> None:
         """Merge the newest chunks if they are small."""
-        chunks: list[Chunk] = []
+        chunks: list[BackupChunk] = []
         for span in self.spans[-limits.manifest_entries :]:
-            if isinstance(span, Chunk):
+            if isinstance(span, BackupChunk):
                 chunks.append(span)
             else:
                 chunks.clear()
@@ -136,7 +136,7 @@ class ManifestDraft:
         if count:
             await self.put(await self.objects.merge(chunks[-count:]))
 
-    async def write_pages(self, limits: Limits) -> None:
+    async def write_pages(self, limits: BackupLimits) -> None:
         """Move the older entries to pages, if there are too many for the manifest."""
         if sum(not isinstance(span, PageRef) for span in self.spans) <= limits.manifest_entries:
             return
@@ -153,7 +153,7 @@ class ManifestDraft:
                 await self.put(*pages)
 
 
-def _is_open(span: PageRef | Entry, limits: Limits) -> bool:
+def _is_open(span: PageRef | BackupEntry, limits: BackupLimits) -> bool:
     """Return True for an entry, and for a page of the backup that can take further entries."""
     return not isinstance(span, PageRef) or (
         is_backup_object(span.page.name) and span.segment_count < limits.page_entries

@@ -10,9 +10,8 @@ from msgspec import Struct
 
 from millstream.record import BatchHeader, CorruptBatchError, parse_header, verify_batch
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, frame
-from millstream_server.archive.manifests.format import Span
+from millstream_server.archive.manifests.format import ManifestSpan
 from millstream_server.backup.format.chunks import batches_in
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.gil import sharing_gil
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
@@ -24,6 +23,7 @@ from millstream_server.storage.batches.trimmed_batches import header_for
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 from millstream_server.storage.model.markers import MARKER_ATTRIBUTES
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 _Batch = tuple[bytes, BatchHeader]
 
@@ -32,7 +32,7 @@ class ChunkPiece(Struct, frozen=True):
     """Consecutive framed batches, and their description."""
 
     frames: bytes
-    span: Span
+    span: ManifestSpan
     epochs: tuple[EpochStart, ...]
     is_transactional: bool
     # True if compaction may have removed records or markers.
@@ -53,7 +53,7 @@ def piece_of(frames: bytes, offsets: OffsetRange, erased: ErasedOffsets) -> Chun
     if [header.base_offset for header in headers] != expected:
         raise CorruptBatchError(f"the batches from offset {offsets.start} on are not consecutive")
     frames = b"".join([frame(batch) for batch, _ in sharing_gil(batches)])
-    span = Span(
+    span = ManifestSpan(
         base_offset=offsets.start,
         end_offset=headers[-1].next_offset,
         size_bytes=0,

@@ -6,10 +6,10 @@ from msgspec import Struct
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.backup.format.manifest import LogTrim, Manifest, OpenTransaction
+from millstream_server.backup.format.manifest import BackupManifest, LogTrim, OpenTransaction
 from millstream_server.backup.format.point import PartitionBackup
-from millstream_server.backup.source import LogState
-from millstream_server.erasure.offsets import ErasedOffsets, Erasure, erased_in
+from millstream_server.backup.source import CapturedLogState
+from millstream_server.erasure.offsets import ConfirmedErasure, ErasedOffsets, erased_in
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 
@@ -17,7 +17,7 @@ _TRIMS_PER_RETENTION = 64
 _RECOPY_INTERVAL_MS_MIN = 24 * 60 * 60 * 1000
 
 
-class Limits(Struct, frozen=True):
+class BackupLimits(Struct, frozen=True):
     """The sizes of a backup's objects."""
 
     # Of the batches, before compression.
@@ -37,7 +37,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
     # How long deleted records stay in the backup.
     retention_ms: int
     # All erasures of the cluster.
-    erasures: Sequence[Erasure] = ()
+    erasures: Sequence[ConfirmedErasure] = ()
     # The partition's manifest in the archive, if the backup has the archive's root.
     archive: ArchivePointer | None = None
     # The names of the partition's objects that are known to be missing or corrupt.
@@ -46,7 +46,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
     is_deleted: bool = False
     # A copy may return a partial result after it has added this many bytes of records.
     step_bytes: int | None = None
-    limits: Limits = Limits()
+    limits: BackupLimits = BackupLimits()
 
     def erased(self, folder: PartitionFolder, after: int = 0) -> ErasedOffsets:
         """Return a partition's records in the erasures with numbers above ``after``."""
@@ -61,7 +61,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
         return deleted_ms is not None and deleted_ms + self.retention_ms <= self.now_ms
 
     def is_current(
-        self, folder: PartitionFolder, backup: PartitionBackup, state: LogState | None
+        self, folder: PartitionFolder, backup: PartitionBackup, state: CapturedLogState | None
     ) -> bool:
         """Return True if a manifest needs no change."""
         if self.lost or backup.is_partial:
@@ -79,7 +79,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
             and not self.needs_recopy(backup, state)
         )
 
-    def needs_recopy(self, backup: PartitionBackup, state: LogState) -> bool:
+    def needs_recopy(self, backup: PartitionBackup, state: CapturedLogState) -> bool:
         """Return True if the backup has too many records that compaction has removed from the log,
         or has kept some for too long."""
         if not state.is_compacted:  # An erasure would miss the records that only the backup has.
@@ -99,7 +99,7 @@ class CopyPlan(Struct, frozen=True, kw_only=True):
         return [*kept, LogTrim(offset, self.now_ms)]
 
 
-def agreeing_end(manifest: Manifest, state: LogState) -> int:
+def agreeing_end(manifest: BackupManifest, state: CapturedLogState) -> int:
     """Return the offset from which a manifest's records differ from the log's (KIP-101)."""
     start = max(manifest.log_start_offset, state.log_start_offset)
     end = min(manifest.end_offset, state.end_offset)
@@ -132,7 +132,7 @@ def joined_epochs(
     return EpochHistory([*earlier, *later.entries]).entries
 
 
-def open_transactions(state: LogState) -> tuple[OpenTransaction, ...]:
+def open_transactions(state: CapturedLogState) -> tuple[OpenTransaction, ...]:
     """Return the transactions that have no marker below a captured log's end offset."""
     if not state.producers:
         return ()
@@ -143,7 +143,7 @@ def open_transactions(state: LogState) -> tuple[OpenTransaction, ...]:
     )
 
 
-def mergeable_count(sizes: Sequence[int], limits: Limits) -> int:
+def mergeable_count(sizes: Sequence[int], limits: BackupLimits) -> int:
     """Return how many of the last chunks to merge. A merge at least triples its largest source, so
     each record is uploaded only a few times."""
     for count in range(len(sizes), limits.merged_chunks - 1, -1):

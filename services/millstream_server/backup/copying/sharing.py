@@ -13,14 +13,19 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from millstream_server.archive.integrity import check_object
-from millstream_server.archive.loader import between
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef, PageRef
+from millstream_server.archive.manifests.format import (
+    ArchivedSegment,
+    ManifestHead,
+    ObjectRef,
+    PageRef,
+)
+from millstream_server.archive.manifests.loader import between
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import LOST, Cause, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError, StoreErrorCause
 from millstream_server.backup.copying.draft import ManifestDraft
 from millstream_server.backup.copying.objects import LostEntriesError
-from millstream_server.backup.format.manifest import Entry, offsets_of
-from millstream_server.erasure.offset_ranges import OffsetRange
+from millstream_server.backup.format.manifest import BackupEntry, offsets_of
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 #: Receives the name of an object of the archive that cannot be read.
 ReportDefect = Callable[[PartitionFolder, str], None]
@@ -36,7 +41,7 @@ class ReplacementCheck:
         #: True if the archive has an object that was not accepted.
         self.has_rejected = False
 
-    async def accepted(self, span: PageRef | Entry) -> Sequence[PageRef | Entry]:
+    async def accepted(self, span: PageRef | BackupEntry) -> Sequence[PageRef | BackupEntry]:
         """Return the span, or those of its segments that may enter the backup. A span is read only
         if it would replace other objects."""
         overlapping = list(between(self._previous.spans, span.base_offset, span.end_offset))
@@ -50,10 +55,10 @@ class ReplacementCheck:
         accepted = [segment for segment in segments if await self._accepts(segment)]
         return [span] if len(accepted) == len(segments) else accepted
 
-    async def _accepts(self, segment: Entry) -> bool:
+    async def _accepts(self, segment: BackupEntry) -> bool:
         return not await self._replaces_objects(segment) or await self._are_intact(segment.objects)
 
-    async def _replaces_objects(self, segment: Entry) -> bool:
+    async def _replaces_objects(self, segment: BackupEntry) -> bool:
         try:
             entries = [entry async for entry in self._previous.entries(offsets_of(segment))]
         except LostEntriesError:
@@ -67,7 +72,7 @@ class ReplacementCheck:
             try:
                 await check_object(store, folder, ref)
             except StoreError as error:
-                if error.cause not in (*LOST, Cause.COLD):
+                if error.cause not in (*LOST, StoreErrorCause.COLD):
                     raise
                 self.has_rejected = True
                 if error.cause in LOST:  # The store itself records the cold objects.
@@ -78,20 +83,20 @@ class ReplacementCheck:
 
 async def share(
     draft: ManifestDraft,
-    head: Head,
+    head: ManifestHead,
     is_usable: Callable[[OffsetRange], bool],
     check: ReplacementCheck,
 ) -> None:
     """Add the archive's pages and segments whose offsets are usable, and that pass the check.
     Raises StoreError."""
-    spans: list[PageRef | Entry] = []
+    spans: list[PageRef | BackupEntry] = []
     for span in head.spans:
         if isinstance(span, PageRef) and not is_usable(offsets_of(span)):
             spans += await _segments_in(draft, span)
         else:
             spans.append(span)
     # The accepted spans, in groups of consecutive ones.
-    runs: list[list[PageRef | Entry]] = []
+    runs: list[list[PageRef | BackupEntry]] = []
     for candidate in spans:
         if not is_usable(offsets_of(candidate)):
             continue
@@ -106,8 +111,8 @@ async def share(
 
 
 async def _without_partial_overlaps(
-    draft: ManifestDraft, run: list[PageRef | Entry]
-) -> list[PageRef | Entry]:
+    draft: ManifestDraft, run: list[PageRef | BackupEntry]
+) -> list[PageRef | BackupEntry]:
     """Shorten a run until it neither begins nor ends inside a sealed entry. After a trim, for
     example, the backup keeps the whole segment of which the archive has only the rest."""
     while run and isinstance(await draft.entry_around(run[0].base_offset), ArchivedSegment):
@@ -117,7 +122,7 @@ async def _without_partial_overlaps(
     return run
 
 
-async def _segments_in(draft: ManifestDraft, span: PageRef | Entry) -> Sequence[Entry]:
+async def _segments_in(draft: ManifestDraft, span: PageRef | BackupEntry) -> Sequence[BackupEntry]:
     """Return the segments of a page, or none if the archive has lost it."""
     if isinstance(span, PageRef):
         with suppress(LostEntriesError):

@@ -20,16 +20,16 @@ from millstream_server.backup.copying.pieces import ChunkPiece
 from millstream_server.backup.copying.plan import CopyPlan, agreeing_end, open_transactions
 from millstream_server.backup.copying.sharing import ReplacementCheck, ReportDefect, share
 from millstream_server.backup.format.manifest import (
-    Chunk,
-    Gap,
-    Manifest,
+    BackupChunk,
+    BackupGap,
+    BackupManifest,
     OpenTransaction,
     UnsharedRange,
 )
 from millstream_server.backup.source import LogSource, TrimmedError
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 _READS_PER_CHUNK = 4
 
@@ -47,7 +47,7 @@ class DraftUpdate:
     """Changes one draft. Call ``truncate``, ``share_archive`` and ``fill``, in this order."""
 
     def __init__(
-        self, draft: ManifestDraft, old: Manifest, source: LogSource, plan: CopyPlan
+        self, draft: ManifestDraft, old: BackupManifest, source: LogSource, plan: CopyPlan
     ) -> None:
         self._draft = draft
         self._objects = draft.objects
@@ -130,13 +130,13 @@ class DraftUpdate:
         undecided = list(self.open_transactions)
         first_offset = _first_offset(self._old.open_transactions, self.kept_offset)
         successor = await self._draft.entry_at(self.kept_offset)
-        if isinstance(successor, Gap):
+        if isinstance(successor, BackupGap):
             undecided += self._old.open_transactions
         elif successor is not None and first_offset < self.kept_offset:
             # The next entry lists the formerly open transactions that have been aborted.
             aborted = await self._objects.aborted(successor)
             async for entry in self._draft.entries(OffsetRange(first_offset, self.kept_offset)):
-                if isinstance(entry, Chunk) and aborted:
+                if isinstance(entry, BackupChunk) and aborted:
                     await self._draft.put(await self._objects.with_aborted(entry, aborted))
         await self._draft.settle(self._last_gap_offset, undecided)
 
@@ -147,7 +147,7 @@ class DraftUpdate:
         await self._draft.settle(self.kept_offset, self._old.open_transactions)
         await self.fill(start_offset, is_compacted=True)
 
-    async def _add(self, entry: ArchivedSegment | Chunk) -> None:
+    async def _add(self, entry: ArchivedSegment | BackupChunk) -> None:
         await self._draft.put(entry)
         self._added_bytes += entry.record_bytes
         is_due = self._step_bytes is not None and self._added_bytes >= self._step_bytes
@@ -162,7 +162,7 @@ class DraftUpdate:
             end = missing[0].stop
             if start < self.log_start_offset:
                 end = min(end, self.log_start_offset)
-                await self._draft.put(Gap(base_offset=start, end_offset=end))
+                await self._draft.put(BackupGap(base_offset=start, end_offset=end))
                 self._last_gap_offset = start
                 continue
             try:

@@ -7,7 +7,7 @@ from millstream.record import BatchHeader, CorruptBatchError, decompress, parse_
 from millstream.record.batch import iterate_frames
 from millstream.record.compression import ZSTD, DecompressionError
 from millstream_server.archive.manifests.format import CorruptManifestError
-from millstream_server.backup.format.manifest import Chunk
+from millstream_server.backup.format.manifest import BackupChunk
 from millstream_server.runtime.system.gil import in_slices
 
 if sys.version_info >= (3, 14):
@@ -24,7 +24,7 @@ def encode_chunk(pieces: Sequence[bytes]) -> bytes:
     return b"".join([*blocks, compressor.flush()])
 
 
-def decode_chunk(chunk: Chunk, data: bytes) -> bytes:
+def decode_chunk(chunk: BackupChunk, data: bytes) -> bytes:
     """Return the framed batches in a chunk's object. Raises CorruptManifestError."""
     chunk.data.verify(data)
     try:
@@ -40,7 +40,7 @@ def batches_in(framed: bytes) -> Iterator[tuple[bytes, BatchHeader]]:
         yield batch, parse_header(batch)
 
 
-def verify_batches(chunk: Chunk, framed: bytes) -> list[BatchHeader]:
+def verify_batches(chunk: BackupChunk, framed: bytes) -> list[BatchHeader]:
     """Return the headers of a chunk's batches. Raises CorruptBatchError unless intact batches cover
     exactly its offsets."""
     offset = chunk.base_offset

@@ -16,22 +16,22 @@ from typing import NamedTuple
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
     CorruptManifestError,
-    Document,
+    ManifestSpan,
     ObjectRef,
     PageRef,
-    Span,
+    StoredDocument,
     covers_exactly,
     decode,
     total_of,
 )
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.storage.model.epochs import EpochStart
+from millstream_server.storage.model.offset_ranges import OffsetRange
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
 _BASE_OFFSET = attrgetter("base_offset")
 
 
-class Chunk(Span, frozen=True, kw_only=True):
+class BackupChunk(ManifestSpan, frozen=True, kw_only=True):
     """Framed batches that cover exactly these offsets. ``record_bytes`` is their size."""
 
     # The batches, compressed with zstd.
@@ -49,7 +49,7 @@ class Chunk(Span, frozen=True, kw_only=True):
         return (self.data, self.aborted) if self.aborted else (self.data,)
 
 
-class Gap(Span, frozen=True, kw_only=True):
+class BackupGap(ManifestSpan, frozen=True, kw_only=True):
     """Deleted records that the backup never saw, or has lost. No transaction crosses its start."""
 
     size_bytes: int = 0
@@ -64,7 +64,7 @@ class Gap(Span, frozen=True, kw_only=True):
         return ()
 
 
-Entry = ArchivedSegment | Chunk | Gap
+BackupEntry = ArchivedSegment | BackupChunk | BackupGap
 
 
 class OpenTransaction(NamedTuple):
@@ -92,24 +92,24 @@ class UnsharedRange(NamedTuple):
         return self.start_offset < offsets.stop and offsets.start < self.end_offset
 
 
-class EntryPage(Document, frozen=True, kw_only=True):
+class EntryPage(StoredDocument, frozen=True, kw_only=True):
     """Consecutive older entries."""
 
     segments: tuple[ArchivedSegment, ...] = ()
-    chunks: tuple[Chunk, ...] = ()
-    gaps: tuple[Gap, ...] = ()
+    chunks: tuple[BackupChunk, ...] = ()
+    gaps: tuple[BackupGap, ...] = ()
 
     @classmethod
-    def of(cls, entries: Sequence[Span]) -> "EntryPage":
+    def of(cls, entries: Sequence[ManifestSpan]) -> "EntryPage":
         """Group entries by their kind."""
         return EntryPage(
             segments=tuple(entry for entry in entries if isinstance(entry, ArchivedSegment)),
-            chunks=tuple(entry for entry in entries if isinstance(entry, Chunk)),
-            gaps=tuple(entry for entry in entries if isinstance(entry, Gap)),
+            chunks=tuple(entry for entry in entries if isinstance(entry, BackupChunk)),
+            gaps=tuple(entry for entry in entries if isinstance(entry, BackupGap)),
         )
 
 
-class Manifest(EntryPage, frozen=True, kw_only=True):
+class BackupManifest(EntryPage, frozen=True, kw_only=True):
     """One version of a partition's backup. Its pages and entries cover exactly its offsets."""
 
     start_offset: int
@@ -129,33 +129,35 @@ class Manifest(EntryPage, frozen=True, kw_only=True):
     unshared: tuple[UnsharedRange, ...] = ()
 
     @property
-    def spans(self) -> list[PageRef | Entry]:
+    def spans(self) -> list[PageRef | BackupEntry]:
         """The pages and the entries outside of pages, in offset order."""
         return sorted((*self.pages, *self.segments, *self.chunks, *self.gaps), key=_BASE_OFFSET)
 
     @property
-    def total(self) -> Span:
+    def total(self) -> ManifestSpan:
         """The sizes and time bounds of all entries."""
         return total_of(self.spans, self.start_offset, self.end_offset)
 
 
-def offsets_of(span: Span) -> OffsetRange:
+def offsets_of(span: ManifestSpan) -> OffsetRange:
     """Return the offsets that an entry or a page covers."""
     return OffsetRange(span.base_offset, span.end_offset)
 
 
-def decode_manifest(data: bytes) -> Manifest:
+def decode_manifest(data: bytes) -> BackupManifest:
     """Parse a manifest. Raises CorruptManifestError and NewerFormatError."""
-    manifest = decode(data, Manifest)
+    manifest = decode(data, BackupManifest)
     if not covers_exactly(manifest.spans, manifest.start_offset, manifest.end_offset):
         raise CorruptManifestError("its entries do not cover its offsets")
     return manifest
 
 
-def decode_entries(data: bytes) -> Sequence[Entry]:
+def decode_entries(data: bytes) -> Sequence[BackupEntry]:
     """Parse a page. Raises CorruptManifestError and NewerFormatError."""
     page = decode(data, EntryPage)
-    entries: list[Entry] = sorted((*page.segments, *page.chunks, *page.gaps), key=_BASE_OFFSET)
+    entries: list[BackupEntry] = sorted(
+        (*page.segments, *page.chunks, *page.gaps), key=_BASE_OFFSET
+    )
     if not entries or any(a.end_offset != b.base_offset for a, b in pairwise(entries)):
         raise CorruptManifestError("its entries are not consecutive")
     return entries

@@ -16,22 +16,22 @@ The sequence number in a stem is that of the point for which the object is writt
 
 from random import Random
 
-from millstream_server.archive.manifests.names import BACKUP, POINTS_FOLDER, Stem
+from millstream_server.archive.manifests.names import BACKUP, POINTS_FOLDER, ObjectStem
 
 CHUNK = ".chunk.zst"
 MANIFEST = ".manifest.json"
 POINT = ".point.json"
 
 
-def new_stem(sequence: int, random: Random) -> Stem:
+def new_stem(sequence: int, random: Random) -> ObjectStem:
     """Return a stem that has never been used, for objects of the point with this number."""
-    stem = Stem.new(sequence, 0, random)
+    stem = ObjectStem.new(sequence, 0, random)
     return stem._replace(token=f"{stem.token}{BACKUP}")
 
 
 def sequence_of(key: str) -> int:
     """Return the sequence number in a name or a key, or 0 if it has none."""
-    stem = Stem.parse(key)
+    stem = ObjectStem.parse(key)
     return stem.sequence if stem else 0
 
 

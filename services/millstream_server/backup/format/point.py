@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from millstream_server.archive.manifests.format import (
     CorruptManifestError,
-    Document,
     ObjectRef,
+    StoredDocument,
     decode,
     encode,
 )
@@ -71,7 +71,7 @@ class TopicBackup(Struct, frozen=True, kw_only=True):
         return LogKey(bytes.fromhex(self.topic_id), partition)
 
 
-class Point(Document, frozen=True, kw_only=True):
+class BackupPoint(StoredDocument, frozen=True, kw_only=True):
     """Everything that a restore needs."""
 
     cluster_id: str
@@ -94,7 +94,7 @@ class Point(Document, frozen=True, kw_only=True):
         )
 
 
-def backups_by_key(point: Point | None) -> dict[LogKey, PartitionBackup]:
+def backups_by_key(point: BackupPoint | None) -> dict[LogKey, PartitionBackup]:
     """Return the manifests of a point, including those of deleted topics."""
     return {
         topic.key(backup.partition): backup
@@ -104,7 +104,7 @@ def backups_by_key(point: Point | None) -> dict[LogKey, PartitionBackup]:
 
 
 def with_deleted_topics(
-    previous: Point | None, topics: Sequence[TopicBackup], now_ms: int, retention_ms: int
+    previous: BackupPoint | None, topics: Sequence[TopicBackup], now_ms: int, retention_ms: int
 ) -> tuple[TopicBackup, ...]:
     """Return ``topics``, and the other topics of the previous point that have not expired."""
     listed = {topic.topic_id for topic in topics}
@@ -116,21 +116,21 @@ def with_deleted_topics(
     return tuple(kept)
 
 
-class _PointEnvelope(Document, frozen=True, kw_only=True):
+class _PointEnvelope(StoredDocument, frozen=True, kw_only=True):
     crc32c: int
     point: Raw
 
 
-def encode_point(point: Point) -> bytes:
+def encode_point(point: BackupPoint) -> bytes:
     """Return the content of a point's object."""
     data = encode(point)
     return encode(_PointEnvelope(crc32c=google_crc32c.value(data), point=Raw(data)))
 
 
-def decode_point(data: bytes) -> Point:
+def decode_point(data: bytes) -> BackupPoint:
     """Parse a point. Raises CorruptManifestError and NewerFormatError."""
     envelope = decode(data, _PointEnvelope)
     content = bytes(envelope.point)
     if google_crc32c.value(content) != envelope.crc32c:
         raise CorruptManifestError("its checksum does not match")
-    return decode(content, Point)
+    return decode(content, BackupPoint)

@@ -12,12 +12,12 @@ from typing import TypeVar
 
 from millstream_metadata.default_retention import LOG_RETENTION_MS, OFFSETS_RETENTION_MINUTES
 from millstream_metadata.image import ERASURES_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
-from millstream_metadata.security.records import snapshot_of
+from millstream_metadata.security_records import snapshot_of
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog, ChangeSecurity
 from millstream_server.backup.restoring.topics import (
-    Restore,
+    PointRestore,
     creation_of,
     exported_image,
     extended_retention,
@@ -34,7 +34,7 @@ _UNITS_MS = {LOG_RETENTION_MS: 1, OFFSETS_RETENTION_MINUTES: 60_000}
 class ClusterImport:
     """The import of one point."""
 
-    def __init__(self, restore: Restore) -> None:
+    def __init__(self, restore: PointRestore) -> None:
         """Raises ServiceError if this release cannot read the point's metadata."""
         self._restore = restore
         self._age_ms = restore.time_ms - restore.point.cut_ms

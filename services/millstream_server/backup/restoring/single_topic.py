@@ -6,11 +6,11 @@ from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
-from millstream_server.backup.format.manifest import Gap
-from millstream_server.backup.format.point import Point, TopicBackup
+from millstream_server.backup.format.manifest import BackupGap
+from millstream_server.backup.format.point import BackupPoint, TopicBackup
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.restoring.topics import (
-    Restore,
+    PointRestore,
     creation_of,
     exported_image,
     missed_partitions,
@@ -21,14 +21,14 @@ from millstream_server.runtime.text.time_formats import format_timestamp
 _UNLIMITED = {"retention.ms": "-1", "retention.bytes": "-1"}
 
 
-def has_records(point: Point, name_or_id: str) -> bool:
+def has_records(point: BackupPoint, name_or_id: str) -> bool:
     """Return True if a point has a manifest of a topic with this name or id."""
     return any(
         name_or_id in (each.name, each.topic_id) and each.partitions for each in point.topics
     )
 
 
-def find_topic(point: Point, name_or_id: str) -> TopicBackup:
+def find_topic(point: BackupPoint, name_or_id: str) -> TopicBackup:
     """Return the only topic with this name or id. Raises ServiceError."""
     found = [topic for topic in point.topics if name_or_id in (topic.name, topic.topic_id)]
     if not found:
@@ -53,7 +53,7 @@ def find_topic(point: Point, name_or_id: str) -> TopicBackup:
 
 
 def plan_creation(
-    image: Image, restore: Restore, backup: TopicBackup
+    image: Image, restore: PointRestore, backup: TopicBackup
 ) -> tuple[CreateRestoredTopic, list[str]]:
     """Return the request that creates the topic, and the ways in which it differs from the
     original. Raises ServiceError."""
@@ -99,7 +99,7 @@ async def gaps_of(loader: BackupLoader, root: str, backup: TopicBackup) -> Async
             folder = backup.folder(root, item.partition)
             manifest = await loader.manifest(folder, item.manifest)
             async for entry in loader.entries(folder, manifest, 0, item.log_start_offset):
-                if isinstance(entry, Gap):
+                if isinstance(entry, BackupGap):
                     yield (
                         f"partition {item.partition} lacks the offsets {entry.base_offset} to "
                         f"{entry.end_offset - 1}, which the backup never saw or has lost"

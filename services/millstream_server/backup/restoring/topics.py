@@ -14,7 +14,7 @@ from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.controller_service_pb2 import CreateRestoredTopic
 from millstream_server.archive.manifests.names import BACKUP
 from millstream_server.backup.format.names import MANIFEST
-from millstream_server.backup.format.point import Point, TopicBackup
+from millstream_server.backup.format.point import BackupPoint, TopicBackup
 from millstream_server.runtime.text.quantities import counted
 
 # The original may have held elections after the cut. Kafka clients ignore metadata with a lower
@@ -25,12 +25,12 @@ _RETENTION_PARTS = 10
 _RETENTION_MAX = (1 << 63) - 1
 
 
-class Restore(NamedTuple):
+class PointRestore(NamedTuple):
     """A point, its location, and the time at which its restore began."""
 
     url: str
     root: str
-    point: Point
+    point: BackupPoint
     time_ms: int
 
 
@@ -73,7 +73,7 @@ def missed_partitions(topic: TopicState, backup: TopicBackup | None) -> Iterator
 
 
 def creation_of(
-    restore: Restore,
+    restore: PointRestore,
     topic: TopicState,
     backup: TopicBackup | None,
     changes: Mapping[str, str],

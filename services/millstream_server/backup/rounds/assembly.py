@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.backup.format.point import (
+    BackupPoint,
     PartitionBackup,
-    Point,
     TopicBackup,
     backups_by_key,
     with_deleted_topics,
@@ -55,7 +55,7 @@ class PointAssembly:
 
     def __init__(
         self,
-        previous: Point | None,
+        previous: BackupPoint | None,
         cut: Cut,
         copied: Mapping[LogKey, PartitionBackup],
         lost: LostObjects,
@@ -100,13 +100,13 @@ class PointAssembly:
             stale_since_ms = self._backups[key].stale_since_ms or self._previous_ms
         self._backups[key] = replace(backup, stale_since_ms=stale_since_ms)
 
-    def point(self, sequence: int) -> Point:
+    def point(self, sequence: int) -> BackupPoint:
         """Return the point."""
         topics = []
         for topic in self._topics:
             keys = (topic.key(backup.partition) for backup in topic.partitions)
             topics.append(replace(topic, partitions=self._backups_of(keys)))
-        return Point(
+        return BackupPoint(
             cluster_id=self._cut.cluster_id,
             sequence=sequence,
             cut_ms=self._cut.cut_ms,

@@ -10,23 +10,28 @@ from random import Random
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.format.names import POINT, checkpoints_folder, new_stem
 from millstream_server.backup.format.point import (
-    Point,
+    BackupPoint,
     TopicBackup,
     encode_point,
 )
 from millstream_server.backup.garbage import is_collectable
+from millstream_server.backup.integrity.verification import verify
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import read_point_at
 from millstream_server.backup.rounds.progress import RoundCheckpoint
-from millstream_server.backup.verification import verify
 from millstream_server.storage.model.log_key import LogKey
 
 
-class Checkpoints:
+class CheckpointStore:
     """The checkpoints on the way to the point with ``sequence``. The methods raise StoreError."""
 
     def __init__(
-        self, loader: BackupLoader, root: str, previous: Point | None, sequence: int, random: Random
+        self,
+        loader: BackupLoader,
+        root: str,
+        previous: BackupPoint | None,
+        sequence: int,
+        random: Random,
     ) -> None:
         self._loader = loader
         self._store = loader.store
@@ -60,7 +65,7 @@ class Checkpoints:
             TopicBackup(name="", topic_id=key.topic_id.hex(), partitions=(backup,))
             for key, backup in checkpoint.backups.items()
         )
-        point = Point(
+        point = BackupPoint(
             cluster_id="",
             sequence=self._sequence,
             cut_ms=0,
@@ -73,7 +78,7 @@ class Checkpoints:
         self._keys = [key]
         await self._store.delete(replaced)  # Any that remain are deleted as garbage.
 
-    async def _read(self, key: str) -> Point | None:
+    async def _read(self, key: str) -> BackupPoint | None:
         try:
             return await read_point_at(self._store, key)
         except StoreError as error:

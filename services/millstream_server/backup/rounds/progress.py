@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.backup.divergence import is_lost_records_problem
-from millstream_server.backup.format.point import PartitionBackup, Point, backups_by_key
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, backups_by_key
 from millstream_server.backup.rounds.cut import Cut, CutPartition
 from millstream_server.storage.model.log_key import LogKey
 
@@ -23,7 +23,7 @@ class RoundCheckpoint(Struct, frozen=True):
 class RoundProgress:
     """Each attempt of a round continues from the manifests of the earlier ones."""
 
-    def __init__(self, previous: Point | None) -> None:
+    def __init__(self, previous: BackupPoint | None) -> None:
         self._previous_ms = previous.cut_ms if previous else 0
         self._committed = backups_by_key(previous)
         self._newest = dict(self._committed)

@@ -19,9 +19,9 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.backup.copying.plan import CopyPlan
-from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup
 from millstream_server.backup.rounds.assembly import LostObjects, PointAssembly
-from millstream_server.backup.rounds.checkpoints import Checkpoints
+from millstream_server.backup.rounds.checkpoints import CheckpointStore
 from millstream_server.backup.rounds.cut import CUT_EXPIRY_S, Cut
 from millstream_server.backup.rounds.progress import RoundProgress
 from millstream_server.storage.model.log_key import LogKey
@@ -37,7 +37,7 @@ _PAUSES_S = (0.1, 0.4, 1.0, 2.0, 4.0, 4.0, 4.0)
 _FINAL = (Reason.UNSUPPORTED, Reason.PERMISSION_DENIED, Reason.UNAUTHENTICATED)
 
 
-class Cuts(Protocol):
+class CutSource(Protocol):
     """The cluster to back up. The methods raise ServiceError."""
 
     async def take(self, *, is_final: bool) -> Cut:
@@ -79,24 +79,24 @@ RunCopyTasks = Callable[
 class RoundResult(NamedTuple):
     """A point that is not stored yet."""
 
-    point: Point
+    point: BackupPoint
     cut: Cut
     # Why the point lacks the newest records of a partition, by topic name and partition number.
     problems: Mapping[tuple[str, int], str]
 
 
-class Round:
+class BackupRound:
     """The work between two points."""
 
     def __init__(
         self,
-        cuts: Cuts,
+        cuts: CutSource,
         copy: RunCopyTasks,
-        previous: Point | None,
+        previous: BackupPoint | None,
         *,
         sequence: int,
         retention_ms: int,
-        checkpoints: Checkpoints | None = None,
+        checkpoints: CheckpointStore | None = None,
     ) -> None:
         self._cuts = cuts
         self._copy = copy
@@ -189,7 +189,7 @@ class Round:
             checkpointed=self._progress.checkpointed(key),
         )
 
-    async def _point(self, cut: Cut, copied: Mapping[LogKey, PartitionBackup]) -> Point:
+    async def _point(self, cut: Cut, copied: Mapping[LogKey, PartitionBackup]) -> BackupPoint:
         assembly = PointAssembly(self._previous, cut, copied, self._lost, self._retention_ms)
         tasks = [
             CopyTask(

@@ -14,7 +14,7 @@ from millstream.v1 import backup_service_pb2 as pb
 from millstream.v1.erasure_service_pb2_grpc import ErasureServiceStub
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.backup.rounds.cut import Cut
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from millstream_server.erasure.wire import read_erasures
 from millstream_server.runtime.rpc.errors import error_of
 
@@ -24,7 +24,7 @@ LONG_CALL_MS = 3_600_000
 
 
 class BackupClient:
-    """Implements ``Cuts``. The methods raise ServiceError, whose cause may be the SDK's error."""
+    """Implements ``CutSource``. Raises ServiceError, whose cause may be the SDK's error."""
 
     def __init__(self, client: AsyncClient) -> None:
         """The client should retry only a few times, because a round must find the new leaders."""
@@ -71,7 +71,7 @@ class BackupClient:
             raise ServiceError(Reason.UNAVAILABLE, f"its leader, broker {node_id}, is down")
         return await self._call(request, cluster.nodes[node_id].address, LONG_CALL_MS)
 
-    async def erasures(self, last_number: int) -> list[Erasure]:
+    async def erasures(self, last_number: int) -> list[ConfirmedErasure]:
         """Return the erasures up to a number."""
         with _as_service_error():
             stub = ErasureServiceStub(self._client.channel(self._client.addresses.current()))

@@ -2,11 +2,11 @@
 
 from millstream_metadata.image_codec import CorruptImageError, decode_image
 from millstream_metadata.metadata_version import NewerMetadataError
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.rounds.cut import Cut
 
 
-def foreign_topics(point: Point, cut: Cut) -> list[str]:
+def foreign_topics(point: BackupPoint, cut: Cut) -> list[str]:
     """Return the topics in which a point has records of partitions that the cluster never had."""
     partition_counts = {topic.topic_id: len(topic.partitions) for topic in cut.topics}
     names = []
@@ -21,7 +21,7 @@ def foreign_topics(point: Point, cut: Cut) -> list[str]:
     return names
 
 
-def has_foreign_erasure(point: Point, cut: Cut) -> bool:
+def has_foreign_erasure(point: BackupPoint, cut: Cut) -> bool:
     """Return True if a point has applied an erasure that the cluster does not know. Its manifests
     would skip the cluster's own erasure with that number."""
     try:

@@ -18,7 +18,7 @@ from millstream_server.backup.divergence import (
     LogAgreement,
     has_lost_records,
 )
-from millstream_server.backup.format.point import PartitionBackup, Point, backups_by_key
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, backups_by_key
 from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.separate.foreign_metadata import foreign_topics, has_foreign_erasure
 from millstream_server.backup.source import LogSource
@@ -48,7 +48,7 @@ class DivergenceGuard:
     def __init__(
         self,
         comparison: LogComparison,
-        published: Sequence[Point],
+        published: Sequence[BackupPoint],
         recorded_cut_ms: int,
         *,
         force: bool,
@@ -60,7 +60,7 @@ class DivergenceGuard:
         self._previous = backups_by_key(published[-1] if published else None)
         # A run records its point only after it has checked all others.
         is_recorded = bool(published) and published[-1].cut_ms == recorded_cut_ms
-        self._unrecorded: list[Point] = []
+        self._unrecorded: list[BackupPoint] = []
         if not is_recorded:
             self._unrecorded = [point for point in published if point.cut_ms != recorded_cut_ms]
         self._unchecked: defaultdict[LogKey, list[PartitionBackup]] = defaultdict(list)

@@ -13,7 +13,7 @@ from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.comparison import LogComparison
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import orphaned_sequences
 from millstream_server.backup.points import published_names, read_published
@@ -56,7 +56,7 @@ async def find_discards(
     return ForcedDiscards(sorted(guard.discarded), unchecked, has_orphans)
 
 
-async def readable_points(store: ObjectStore, root: str, names: Sequence[str]) -> list[Point]:
+async def readable_points(store: ObjectStore, root: str, names: Sequence[str]) -> list[BackupPoint]:
     """Return the published points with these names, except missing and corrupt ones."""
     points = []
     for name in names:

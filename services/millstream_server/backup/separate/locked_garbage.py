@@ -10,17 +10,19 @@ the erasure began. But run 7 deletes garbage only if it has found no later ticke
 it, and no garbage with a sequence number up to 7 is left.
 """
 
-from millstream_server.archive.store.errors import LOST, Cause, StoreError
+from millstream_server.archive.store.errors import LOST, StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.old_versions import witness_key
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.garbage import find_garbage, is_collectable
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import published_names, read_published
 from millstream_server.backup.rounds.cut import Cut
 
 
-async def collect_beside_locked(loader: BackupLoader, root: str, newest: Point, cut: Cut) -> bool:
+async def collect_beside_locked(
+    loader: BackupLoader, root: str, newest: BackupPoint, cut: Cut
+) -> bool:
     """Delete what no remaining point needs, so that the locked points stay restorable. Return True
     if no object can have records of the cut's erasures. Raises StoreError.
 
@@ -40,14 +42,16 @@ async def collect_beside_locked(loader: BackupLoader, root: str, newest: Point, 
     # No restore can need this garbage, so a locked checkpoint need not keep the other objects.
     errors = await store.delete(garbage)
     for failure in errors.values():
-        if failure.cause is not Cause.LOCKED:
+        if failure.cause is not StoreErrorCause.LOCKED:
             raise failure
     if any(is_collectable(key, last_suspect_sequence) for key in errors):
         return False
     return all(point.has_applied(cut.erasure) for point in live)
 
 
-async def _last_suspect_sequence(store: ObjectStore, root: str, newest: Point, cut: Cut) -> int:
+async def _last_suspect_sequence(
+    store: ObjectStore, root: str, newest: BackupPoint, cut: Cut
+) -> int:
     """Return the number of the last run that may have written records of the cut's erasures."""
     if not cut.erasure:
         return 0

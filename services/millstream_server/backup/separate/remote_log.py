@@ -16,17 +16,17 @@ from millstream_server.archive.manifests.names import (
     INDEX,
     OUTLINE,
     PARQUET,
+    ObjectStem,
     PartitionFolder,
-    Stem,
 )
 from millstream_server.archive.store.errors import CorruptSourceError
 from millstream_server.archive.store.interface import FilePart, ObjectStore
 from millstream_server.backup.separate.client import BackupClient
-from millstream_server.backup.source import LogState, TrimmedError
-from millstream_server.erasure.offset_ranges import OffsetRange
+from millstream_server.backup.source import CapturedLogState, TrimmedError
 from millstream_server.runtime.system.production import SystemFile
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.offset_ranges import OffsetRange
 
 _SUFFIXES = {"parquet": PARQUET, "outline": OUTLINE, "index": INDEX, "aborted": ABORTED}
 _READ_BYTES = 1024 * 1024
@@ -36,7 +36,7 @@ class RemoteLog:
     """Implements ``LogSource``. The methods raise ServiceError and TrimmedError."""
 
     def __init__(
-        self, client: BackupClient, leader_id: int, log: pb.CapturedLog, state: LogState
+        self, client: BackupClient, leader_id: int, log: pb.CapturedLog, state: CapturedLogState
     ) -> None:
         self._client = client
         self._leader_id = leader_id
@@ -50,7 +50,7 @@ class RemoteLog:
         """Fetch the state of a log at a cut."""
         log = pb.CapturedLog(cut_id=cut_id, topic_id=key.topic_id, partition=key.partition)
         response = await client.ask_leader(leader_id, pb.DescribeCapturedLogRequest(log=log))
-        return cls(client, leader_id, log, json.decode(response.state, type=LogState))
+        return cls(client, leader_id, log, json.decode(response.state, type=CapturedLogState))
 
     async def read(self, start_offset: int, end_offset: int, bytes_max: int) -> bytes:
         """Return stored batches."""
@@ -72,7 +72,7 @@ class RemoteLog:
         ]
 
     async def copy_sealed(
-        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: Stem
+        self, offsets: OffsetRange, store: ObjectStore, folder: PartitionFolder, stem: ObjectStem
     ) -> ArchivedSegment | None:
         """Copy the files of a sealed segment. Returns None if they have been replaced."""
         data = await self._read(pb.CAPTURED_PART_SEALED_ENTRY, offsets)

@@ -22,25 +22,26 @@ from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.backup.comparison import LogComparison
-from millstream_server.backup.copying.copier import Copier, RewriteSegment
+from millstream_server.backup.copying.copier import LogCopier, RewriteSegment
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.names import published_folder
-from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup
 from millstream_server.backup.garbage import (
     delete_all,
     delete_unless_locked,
     find_garbage,
     remove_unfinished,
 )
+from millstream_server.backup.integrity.verification import ObjectProblem, verify
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import explain_orphans, orphaned_sequences
 from millstream_server.backup.points import (
     publish_point,
     write_point,
 )
-from millstream_server.backup.rounds.checkpoints import Checkpoints
+from millstream_server.backup.rounds.checkpoints import CheckpointStore
 from millstream_server.backup.rounds.cut import Cut
-from millstream_server.backup.rounds.round import CopyTask, Round
+from millstream_server.backup.rounds.round import BackupRound, CopyTask
 from millstream_server.backup.separate.client import BackupClient
 from millstream_server.backup.separate.concurrency import for_each
 from millstream_server.backup.separate.guard import (
@@ -57,8 +58,7 @@ from millstream_server.backup.separate.inspection import (
 from millstream_server.backup.separate.locked_garbage import collect_beside_locked
 from millstream_server.backup.separate.remote_log import RemoteLog
 from millstream_server.backup.separate.tickets import RunTicket
-from millstream_server.backup.verification import Problem, verify
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.storage.model.log_key import LogKey
 
@@ -72,10 +72,10 @@ _PAUSE_MS_MAX = 6_400
 class SeparateBackupResult(NamedTuple):
     """A published point, and why it lacks the newest records of some partitions."""
 
-    point: Point
+    point: BackupPoint
     problems: Mapping[tuple[str, int], str]
     # The missing and corrupt objects of the previous point.
-    lost: Sequence[Problem]
+    lost: Sequence[ObjectProblem]
     # The topics and partitions that had records which the cluster lacks.
     discarded: Sequence[str]
     # True if the objects of a missing point have become garbage.
@@ -107,14 +107,14 @@ class SeparateBackup:
         self._store = store
         self._random = random
         self._loader = BackupLoader(store)
-        self._copier = Copier(self._loader, asyncio.to_thread, random, rewrite)
+        self._copier = LogCopier(self._loader, asyncio.to_thread, random, rewrite)
         self._comparison = LogComparison(self._loader, asyncio.to_thread)
         self._ticket = RunTicket(store, destination.root, random)
         self._guard = self._guard_of([])
-        self._erasures: Sequence[Erasure] = ()
+        self._erasures: Sequence[ConfirmedErasure] = ()
         self._orphaned: set[int] = set()
 
-    async def run(self, corrupt: Sequence[Problem] = ()) -> SeparateBackupResult:
+    async def run(self, corrupt: Sequence[ObjectProblem] = ()) -> SeparateBackupResult:
         """Publish a new point without missing or ``corrupt`` objects, and delete the garbage.
         Raises DivergedBackupError, OrphanedObjectsError, ServiceError and StoreError."""
         self._orphaned = await orphaned_sequences(self._store, self._root)
@@ -140,7 +140,7 @@ class SeparateBackup:
                 names = (await find_discards(self._client, self._destination, self._store)).names
         return DivergedBackupError(lacked_records(names)) if names else first
 
-    async def _attempt(self, corrupt: Sequence[Problem]) -> SeparateBackupResult | None:
+    async def _attempt(self, corrupt: Sequence[ObjectProblem]) -> SeparateBackupResult | None:
         """Return None if a rival has appeared. The ticket then stays, like that of a killed run."""
         previous = await self._ticket.take(above=max(self._orphaned, default=0))
         try:
@@ -185,22 +185,22 @@ class SeparateBackup:
             has_old_versions=has_old_versions,
         )
 
-    def _round_after(self, previous: Point | None) -> Round:
+    def _round_after(self, previous: BackupPoint | None) -> BackupRound:
         sequence = self._ticket.sequence
-        return Round(
+        return BackupRound(
             self._client,
             self._copy,
             previous,
             sequence=sequence,
             retention_ms=self._destination.retention_ms,
-            checkpoints=Checkpoints(self._loader, self._root, previous, sequence, self._random),
+            checkpoints=CheckpointStore(self._loader, self._root, previous, sequence, self._random),
         )
 
-    def _guard_of(self, published: Sequence[Point]) -> DivergenceGuard:
+    def _guard_of(self, published: Sequence[BackupPoint]) -> DivergenceGuard:
         recorded_ms = self._destination.cut_ms
         return DivergenceGuard(self._comparison, published, recorded_ms, force=self._force)
 
-    async def _check_published(self, previous: Point | None) -> None:
+    async def _check_published(self, previous: BackupPoint | None) -> None:
         """Reject another cluster's points before the first upload. The copies check the logs that
         cannot be read yet."""
         earlier = await readable_points(self._store, self._root, self._ticket.earlier_names[:-1])
@@ -209,7 +209,7 @@ class SeparateBackup:
             with suppress(ServiceError):
                 await check_cluster(self._client, self._guard, self._root)
 
-    async def _publish(self, point: Point) -> bool:
+    async def _publish(self, point: BackupPoint) -> bool:
         """Return False, and leave the point unpublished, if it has a rival."""
         if await self._ticket.has_rival():
             return False
@@ -220,7 +220,7 @@ class SeparateBackup:
             return False
         return True
 
-    async def _collect(self, point: Point, kept: Point | None, cut: Cut) -> bool:
+    async def _collect(self, point: BackupPoint, kept: BackupPoint | None, cut: Cut) -> bool:
         """Delete what neither point needs. Return False if objects that may have erased records are
         left to a later run."""
         if await self._ticket.release() != point:

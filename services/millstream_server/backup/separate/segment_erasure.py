@@ -7,15 +7,21 @@ from functools import partial
 from tempfile import TemporaryDirectory
 
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.manifests.names import INDEX, OUTLINE, PARQUET, PartitionFolder, Stem
+from millstream_server.archive.manifests.names import (
+    INDEX,
+    OUTLINE,
+    PARQUET,
+    ObjectStem,
+    PartitionFolder,
+)
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.backup.copying.copier import RewriteSegment
 from millstream_server.backup.loader import BackupLoader
-from millstream_server.erasure.offset_ranges import OffsetRange
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.jobs import Failed, RewriteJob, SealedPaths, SealedSource
 from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.offset_ranges import OffsetRange
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import walk_headers
 
@@ -30,7 +36,7 @@ async def _rewrite(
     folder: PartitionFolder,
     segment: ArchivedSegment,
     erased: ErasedOffsets,
-    stem: Stem,
+    stem: ObjectStem,
 ) -> ArchivedSegment:
     offsets = OffsetRange(segment.base_offset, segment.end_offset)
     upload = SegmentUpload(stem, offsets, segment.epochs, await loader.aborted(folder, segment))

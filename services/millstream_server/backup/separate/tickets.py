@@ -13,7 +13,7 @@ from random import Random
 
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.format.names import new_stem, sequence_of, tickets_folder
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.garbage import delete_unless_locked
 from millstream_server.backup.points import newest_point, published_names
 
@@ -32,7 +32,7 @@ class RunTicket:
         #: The sequence number of this run's point.
         self.sequence = 0
 
-    async def take(self, above: int = 0) -> Point | None:
+    async def take(self, above: int = 0) -> BackupPoint | None:
         """Store the ticket with a number ``above`` the given one, and return the point that this
         run continues."""
         while True:
@@ -57,7 +57,7 @@ class RunTicket:
         """Remove the ticket. A locked one stays, like that of a killed run."""
         await delete_unless_locked(self._store, [self._key])
 
-    async def release(self) -> Point | None:
+    async def release(self) -> BackupPoint | None:
         """Remove the ticket, and return the newest point if all others may be deleted."""
         await self.withdraw()
         newest = await newest_point(self._store, self._root)

@@ -10,7 +10,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 _log = structlog.get_logger()
 
@@ -66,8 +66,12 @@ class DiskServicer:
         return pb.DeleteOldestResponse()
 
 
-DISK_SERVICE = Service(
+DISK_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["DiskService"],
-    Row("RejectTopics", DiskServicer.reject_topics, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("DeleteOldest", DiskServicer.delete_oldest, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
+        "RejectTopics", DiskServicer.reject_topics, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
+        "DeleteOldest", DiskServicer.delete_oldest, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
 )

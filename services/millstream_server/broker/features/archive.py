@@ -15,7 +15,7 @@ from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.retention import Expired
+from millstream_server.storage.model.retention import ExpiredPart
 
 
 class ArchiveStatus(Struct, frozen=True):
@@ -140,7 +140,7 @@ class ArchiveFeature(Protocol):
 
     async def measure_expired(
         self, log: Log, proposed: ProposedRetention, lasting_bytes: int | None
-    ) -> Expired | None:
+    ) -> ExpiredPart | None:
         """Return what a retention would delete from both tiers of a log, or None if the archive
         cannot be read. ``lasting_bytes`` is the unsealed size that counts in full."""
 

@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from millstream_metadata.delta import Delta
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from millstream_server.runtime.rpc.table import CallTable
 
 
@@ -19,7 +19,7 @@ class ErasureFeature(Protocol):
     async def close(self) -> None:
         """Stop all tasks, after the subscription to the image has ended."""
 
-    async def read(self, after: int = 0) -> list[Erasure]:
+    async def read(self, after: int = 0) -> list[ConfirmedErasure]:
         """Return the image's erasures with numbers above ``after``. Raises ServiceError."""
 
     async def keeps_old_versions(self) -> bool:

@@ -10,7 +10,7 @@ from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.runs import has_append_time
 from millstream_server.broker.state.isolation import READ_COMMITTED, Isolation
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 
 class CursorOwner(Protocol):
@@ -85,7 +85,7 @@ class Cursor(PushedPartition):
         """The offset of the next read."""
         return self.offset
 
-    def read_newest(self, bytes_max: int) -> Run | None:
+    def read_newest(self, bytes_max: int) -> BatchRun | None:
         """Return all records that the peer lacks, if they are in memory and ready to be sent."""
         replica = self.replica
         end_offset = self._reader.end_offset(replica, self._isolation)
@@ -104,7 +104,7 @@ class Cursor(PushedPartition):
             return None
         return run
 
-    def read(self, offset: int, bytes_max: int) -> Run:
+    def read(self, offset: int, bytes_max: int) -> BatchRun:
         """Read batches, and convert those of Kafka producers. Any thread."""
         reader = self._reader
         replica = self.replica
@@ -114,7 +114,7 @@ class Cursor(PushedPartition):
         )
         return reader.to_columnar(replica, run, bytes_max, stop_offset) if run.has_kafka else run
 
-    def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
+    def read_at_once(self, offset: int, bytes_max: int) -> BatchRun | None:
         """Like ``read``, but return None if the conversion is too slow for the event loop."""
         reader = self._reader
         replica = self.replica
@@ -140,7 +140,7 @@ class Cursor(PushedPartition):
             self.replica, self._isolation, self.offset, self.stop_offset
         )
 
-    def advance(self, run: Run) -> tuple[bytes, ...]:
+    def advance(self, run: BatchRun) -> tuple[bytes, ...]:
         """Move past a run that is being sent, and return its entry."""
         counters = self.replica.counters
         size = len(run.data)

@@ -16,7 +16,7 @@ from millstream_server.broker.state.isolation import READ_COMMITTED, grpc_isolat
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.outlet import Outlet
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 from millstream_server.runtime.transport.client_tasks import current_share
 
 
@@ -26,7 +26,7 @@ class FetchStream:
     def __init__(
         self,
         replicas: Replicas,
-        stream: Stream,
+        stream: RequestStream,
         access: Access = UNRESTRICTED,
         account: Account = UNLIMITED,
         listener: str = "",

@@ -19,7 +19,7 @@ from millstream_server.broker.resources.runs import measure
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.sealed_reads import UnfilledError
 from millstream_server.storage.model.errors import LogGoneError, OffsetOutOfRangeError, StorageError
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 _log = structlog.get_logger()
@@ -97,7 +97,7 @@ class Scrub:
             return segment.tail.next_offset
         end_offset = log.recovery_point
 
-        def read() -> Run:
+        def read() -> BatchRun:
             return measure(log.read(offset, _READ_BYTES, end_offset, verified=True), offset)
 
         run = await run_job(self._context.reads, read)

@@ -18,9 +18,9 @@ from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.storage.log.deleted_records import stores_deleted_records
-from millstream_server.storage.model.retention import Expired
+from millstream_server.storage.model.retention import ExpiredPart
 
 # How long a call waits for the replicas of a new topic, and how often it looks for them.
 _OPENING_MS = 400
@@ -161,7 +161,7 @@ class OwnUsage:
             await asyncio.gather(*starmap(measure, led[first : first + PARTITIONS_PER_STEP]))
         return response
 
-    async def _expired(self, replica: Replica, limits: pb.TopicLimits) -> Expired | None:
+    async def _expired(self, replica: Replica, limits: pb.TopicLimits) -> ExpiredPart | None:
         """Return None if either tier cannot be read, because a part would understate the loss."""
         context = self._context
         log = replica.log
@@ -231,15 +231,19 @@ class OwnUsage:
         return described
 
 
-USAGE_SERVICE = Service(
+USAGE_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["UsageService"],
-    Row("GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("GetRecordAges", OwnUsage.get_record_ages, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow("GetRecordAges", OwnUsage.get_record_ages, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
+        "GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
         "GetExpiredRecords", OwnUsage.get_expired_records, Operation.CLUSTER_ACTION, always(CLUSTER)
     ),
-    Row(
+    MethodRow(
         "GetTransactionAges",
         OwnUsage.get_transaction_ages,
         Operation.CLUSTER_ACTION,

@@ -14,7 +14,7 @@ from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
-from millstream_server.alerts.evaluator.evaluation import Evaluation
+from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
@@ -35,7 +35,7 @@ from millstream_server.runtime.rpc.access import (
 )
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 _NAMED_TOPICS_MAX = 10_000
 # A preview may read the index of every segment.
@@ -51,7 +51,7 @@ class MonitoringServicer:
         self,
         plane: MetadataPlane,
         peers: Peers,
-        alerts: Evaluation,
+        alerts: AlertEvaluator,
         context: BrokerContext,
     ) -> None:
         self._alerts = alerts
@@ -249,25 +249,27 @@ def _brokers(image: Image) -> list[NodeState]:
     return [node for node in image.nodes.values() if "broker" in node.roles]
 
 
-MONITORING_SERVICE = Service(
+MONITORING_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["MonitoringService"],
-    Row("DescribeHealth", MonitoringServicer.describe_health, Operation.DESCRIBE, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "DescribeHealth", MonitoringServicer.describe_health, Operation.DESCRIBE, always(CLUSTER)
+    ),
+    MethodRow(
         "DescribeBackups", MonitoringServicer.describe_backups, Operation.DESCRIBE, always(CLUSTER)
     ),
-    Row(
+    MethodRow(
         "DescribeTopicUsage",
         MonitoringServicer.describe_topic_usage,
         Operation.DESCRIBE,
         lambda request: topics(request.topics) or [ANY_TOPIC],
     ),
-    Row(
+    MethodRow(
         "PreviewRetention",
         MonitoringServicer.preview_retention,
         Operation.DESCRIBE_CONFIGS,
         lambda request: topics([request.topic]) if request.topic else [CLUSTER],
     ),
-    Row(
+    MethodRow(
         "DescribeBrokerUsage",
         MonitoringServicer.describe_broker_usage,
         Operation.DESCRIBE,

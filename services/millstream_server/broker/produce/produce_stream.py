@@ -26,7 +26,7 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.gate import ACCESS_LOST
 from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 
 _ACKS = frozenset(pb.Acks.values())
 # How often a stream with acks=0 checks whether the in-flight budget has capacity again.
@@ -49,7 +49,7 @@ class _PendingProduce(Struct):
 class ProduceStream:
     """The state of one stream. Everything runs on the event loop."""
 
-    def __init__(self, appender: Appender, stream: Stream, caller: Caller) -> None:
+    def __init__(self, appender: Appender, stream: RequestStream, caller: Caller) -> None:
         self._appender = appender
         self._stream = stream
         self._from_node = caller.from_node

@@ -23,7 +23,7 @@ from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.node_calls import unless_fenced
-from millstream_server.logs.ingestion.writer import Lines
+from millstream_server.logs.ingestion.writer import PartitionLines
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
@@ -90,7 +90,9 @@ class PublishHandler:
             self._appender.budget.give_back(size)
         return _merge(len(records), groups.values(), responses)
 
-    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
+    async def publish_lines(
+        self, name: str, partition: int, lines: PartitionLines, caller: Caller
+    ) -> None:
         """Like ``publish``, for lines that are within the topic's size limit. A leader that is
         ready builds the batches directly from the columns."""
         topic = self._routing.image.topic(name)
@@ -302,7 +304,7 @@ def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None)
         future.set_result(None)
 
 
-def _request_of(topic: str, partition: int, lines: Lines) -> pb.PublishRequest:
+def _request_of(topic: str, partition: int, lines: PartitionLines) -> pb.PublishRequest:
     request = pb.PublishRequest(topic=topic, partition=partition)
     add = request.records.add
     shared = None

@@ -22,7 +22,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.reader import PoolRead, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.runs import VERIFIED_BYTES
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 # Concurrent pool reads per queue. This limits the read-ahead for a slow peer.
 _POOL_READS_MAX = 2
@@ -62,7 +62,7 @@ class PushedPartition(ABC):
         # True while the partition is in the queue, waits for credit, or is being read.
         self.queued = False
         # Read but not sent yet.
-        self.loaded: Run | None = None
+        self.loaded: BatchRun | None = None
         # The credit that the next batch needs, if the batch was read and did not fit.
         self.needed_bytes = 0
         # True once nothing more is to be pushed.
@@ -79,15 +79,15 @@ class PushedPartition(ABC):
         """The offset of the next read."""
 
     @abstractmethod
-    def read(self, offset: int, bytes_max: int) -> Run:
+    def read(self, offset: int, bytes_max: int) -> BatchRun:
         """Read the batches to push. Any thread. Raises ServiceError and StorageError."""
 
-    def read_newest(self, bytes_max: int) -> Run | None:
+    def read_newest(self, bytes_max: int) -> BatchRun | None:
         """Return all records that the peer lacks, if the log has them in memory and they can be
         sent as they are. This is the usual case for a peer at the end of the log."""
         return None
 
-    def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
+    def read_at_once(self, offset: int, bytes_max: int) -> BatchRun | None:
         """Read records that are in memory. Return None if the read still needs a thread."""
         return self.read(offset, bytes_max)
 
@@ -173,7 +173,7 @@ class PushQueue(Generic[P]):
             self._timer.cancel()
             self._timer = None
 
-    def take(self) -> Iterator[tuple[P, Run]]:
+    def take(self) -> Iterator[tuple[P, BatchRun]]:
         """Yield the runs for one message, and spend their credit. The caller must advance the
         partition of each run before it takes the next run, and must call this again while
         ``ready`` is not empty."""
@@ -226,7 +226,7 @@ class PushQueue(Generic[P]):
         if self._timer is None:
             self._timer = self._context.call_later(wait_s, self._end_hold)
 
-    def _next_run(self, cursor: P, space: int) -> Run | None:
+    def _next_run(self, cursor: P, space: int) -> BatchRun | None:
         """Return the partition's next batches, or None if it has none or has to wait."""
         if cursor.loaded is not None:
             loaded = cursor.loaded
@@ -261,7 +261,7 @@ class PushQueue(Generic[P]):
         size_of = _stored_bytes if self._throttled else None
         self._reader.submit(cursor.replica, offset, job, size_of, partial(self._loaded, cursor))
 
-    def _loaded(self, cursor: P, read: PoolRead[Run]) -> None:
+    def _loaded(self, cursor: P, read: PoolRead[BatchRun]) -> None:
         self._pool_reads -= 1
         self._feed()
         if cursor.closed:
@@ -287,5 +287,5 @@ class PushQueue(Generic[P]):
         self._feed()
 
 
-def _stored_bytes(run: Run) -> int:
+def _stored_bytes(run: BatchRun) -> int:
     return run.stored_bytes or len(run.data)

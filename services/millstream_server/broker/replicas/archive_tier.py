@@ -6,7 +6,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.aborted import AbortedIndex
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 
 class TimeLookups(Protocol):
@@ -35,5 +35,5 @@ class ArchiveTier(Protocol):
 
     def read(
         self, log: Log, offset: int, bytes_max: int, end_offset: int
-    ) -> tuple[Run, AbortedIndex]:
+    ) -> tuple[BatchRun, AbortedIndex]:
         """Return batches and their aborted transactions. Raises UnloadedError. Any thread."""

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.writer_jobs import try_on_writer
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.retention import Expired
+from millstream_server.storage.model.retention import ExpiredPart
 
 
 async def measure_expired(
@@ -16,7 +16,7 @@ async def measure_expired(
     retention_ms: int | None,
     retention_bytes: int | None,
     now_ms: int,
-) -> Expired | None:
+) -> ExpiredPart | None:
     """Return the part of a log that exceeds these limits, or None if the log cannot be read."""
     config = replace(log.config, retention_ms=retention_ms, retention_bytes=retention_bytes)
     return await try_on_writer(replicas, log, partial(log.expired, config, now_ms))

@@ -40,21 +40,21 @@ from millstream_server.broker.resources.runs import (
     record_ranges,
 )
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
-from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
+from millstream_server.storage.batches.aborted_batches import AbortedBatches, AbortedRange
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.chunks import Location
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
 # Batches in Kafka's format, as pieces to be concatenated, the offset after the last batch, and the
 # aborted transactions that a read_committed client must drop from them.
-KafkaBatches = tuple[list[bytes | memoryview], int, Sequence[Aborted]]
+KafkaBatches = tuple[list[bytes | memoryview], int, Sequence[AbortedRange]]
 # The most bytes that are read to find the last records of a log, and the size of each read.
 _COUNTED_BYTES_MAX = 16 * 1024 * 1024
 _COUNTED_RUN_BYTES = 1024 * 1024
@@ -130,7 +130,9 @@ class Reader:
             return replica.last_stable_offset
         return replica.state.high_watermark
 
-    def aborted(self, replica: Replica, start_offset: int, end_offset: int) -> Sequence[Aborted]:
+    def aborted(
+        self, replica: Replica, start_offset: int, end_offset: int
+    ) -> Sequence[AbortedRange]:
         """Return the aborted transactions that overlap a range below the last stable offset, for a
         search that reads the range afterwards. Any thread."""
         log = replica.log
@@ -317,7 +319,7 @@ class Reader:
         stop_offset: int = NO_STOP,
         *,
         verified: bool,
-    ) -> Run:
+    ) -> BatchRun:
         """Return stored batches of one timestamp type, starting with the batch that contains
         ``offset``. A batch that extends beyond ``stop_offset`` is returned alone. If ``verified``
         is true, the checksums are verified. With read_committed, fillers replace the aborted
@@ -339,7 +341,7 @@ class Reader:
         bytes_max: int,
         stop_offset: int = NO_STOP,
         verified: bool = True,
-    ) -> Run:
+    ) -> BatchRun:
         log = replica.log
         end_offset = self.end_offset(replica, isolation)
         # Retention and compaction may replace the index during the read. This one is complete below
@@ -367,7 +369,7 @@ class Reader:
 
     def _read_archived(
         self, log: Log, offset: int, bytes_max: int, end_offset: int, stop_offset: int
-    ) -> tuple[Run, AbortedIndex]:
+    ) -> tuple[BatchRun, AbortedIndex]:
         log.check()
         read = self.remote().read
         run, index = read(log, offset, bytes_max, min(end_offset, stop_offset))
@@ -383,11 +385,13 @@ class Reader:
             )
         return self.archived
 
-    def converts_quickly(self, replica: Replica, run: Run) -> bool:
+    def converts_quickly(self, replica: Replica, run: BatchRun) -> bool:
         """Return True if ``to_columnar`` is fast enough for the event loop. Any thread."""
         return self._context.conversions.is_quick(replica, run, for_kafka=False)
 
-    def to_columnar(self, replica: Replica, run: Run, bytes_max: int, stop_offset: int) -> Run:
+    def to_columnar(
+        self, replica: Replica, run: BatchRun, bytes_max: int, stop_offset: int
+    ) -> BatchRun:
         """Convert a run that contains Kafka batches to Millstream's format. Any thread."""
         return self._context.conversions.for_grpc(replica, run, bytes_max, stop_offset)
 
@@ -425,7 +429,7 @@ class Reader:
         return self._with_aborted(run, pieces, next_offset)
 
     def _with_aborted(
-        self, run: Run, pieces: list[bytes | memoryview], next_offset: int
+        self, run: BatchRun, pieces: list[bytes | memoryview], next_offset: int
     ) -> KafkaBatches:
         """Add the aborted transactions that have records in the run. A client drops a producer's
         batches from the listed offset until it sees the abort marker. So a transaction without

@@ -29,28 +29,28 @@ from millstream_server.storage.model.errors import (
     StorageError,
 )
 from millstream_server.storage.model.markers import Marker, marker_batch
-from millstream_server.storage.model.producers import APPEND, Decision, Verdict
+from millstream_server.storage.model.producers import APPEND, SequenceDecision, SequenceVerdict
 
 _log = structlog.get_logger()
 _REASON_BY_DECISION = {
-    Decision.UNKNOWN_PRODUCER: (
+    SequenceDecision.UNKNOWN_PRODUCER: (
         Reason.UNKNOWN_PRODUCER,
         "the producer id is unknown to this partition and the sequence number is not zero",
     ),
-    Decision.OUT_OF_ORDER: (
+    SequenceDecision.OUT_OF_ORDER: (
         Reason.OUT_OF_ORDER_SEQUENCE,
         "the sequence number is neither a duplicate nor the next expected one",
     ),
-    Decision.INVALID_EPOCH: (
+    SequenceDecision.INVALID_EPOCH: (
         Reason.INVALID_PRODUCER_EPOCH,
         "a newer epoch of the producer id exists",
     ),
-    Decision.TRANSACTION_OPEN: (
+    SequenceDecision.TRANSACTION_OPEN: (
         Reason.INVALID_TRANSACTION_STATE,
         "the batch does not belong to the transaction that is open in this partition",
     ),
 }
-_GAPS = (Decision.OUT_OF_ORDER, Decision.UNKNOWN_PRODUCER)
+_GAPS = (SequenceDecision.OUT_OF_ORDER, SequenceDecision.UNKNOWN_PRODUCER)
 # By whether the partition is in fsync mode, and then by whether the append has acks=all.
 _DURABILITY = (
     (pb.DURABILITY_LEADER_MEMORY, pb.DURABILITY_REPLICATED_MEMORY),
@@ -205,12 +205,12 @@ class Replica:
         else:
             context.expiry.expect(self)
 
-    def _find_duplicates(self, append: Append, verdicts: list[Verdict]) -> int:
+    def _find_duplicates(self, append: Append, verdicts: list[SequenceVerdict]) -> int:
         """Return how many of the last batches are new, and record the offsets of duplicates in
         ``append`` (invariant 21, duplicate detection)."""
         new = 0
         for verdict in verdicts:
-            if verdict.decision is Decision.APPEND:
+            if verdict.decision is SequenceDecision.APPEND:
                 new += 1
             elif new or verdict.decision in _REASON_BY_DECISION:
                 if verdict.decision in _GAPS and not self.internal:
@@ -218,19 +218,19 @@ class Replica:
                     self._context.disk.check_accepted(self.state)
                 raise self._sequence_error(verdict, append.batches[0].header.producer_id)
         first = verdicts[0]
-        if first.decision is Decision.DUPLICATE_HIT:
+        if first.decision is SequenceDecision.DUPLICATE_HIT:
             append.base_offset = first.base_offset
             append.append_timestamp_ms = first.append_timestamp_ms or 0
-        append.forgotten = first.decision is Decision.DUPLICATE
+        append.forgotten = first.decision is SequenceDecision.DUPLICATE
         if append.forgotten:  # The duplicate is at an unknown offset below the log end.
             append.last_offset = self.state.end_offset - 1
         else:
             append.last_offset = max(verdict.last_offset or 0 for verdict in verdicts)
         return new
 
-    def _sequence_error(self, verdict: Verdict, producer_id: int) -> ServiceError:
+    def _sequence_error(self, verdict: SequenceVerdict, producer_id: int) -> ServiceError:
         reason, message = _REASON_BY_DECISION.get(
-            verdict.decision, _REASON_BY_DECISION[Decision.OUT_OF_ORDER]
+            verdict.decision, _REASON_BY_DECISION[SequenceDecision.OUT_OF_ORDER]
         )
         return ServiceError(reason, f"producer {producer_id}: {message}")
 

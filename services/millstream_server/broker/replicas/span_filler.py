@@ -20,7 +20,7 @@ from millstream_server.sealing.format.jobs import Job, Result
 from millstream_server.storage.log.filled_spans import CACHE_BYTES, FilledSpan
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_reader import accept_fill
-from millstream_server.storage.log.sealed_reads import Fill, UnfilledError
+from millstream_server.storage.log.sealed_reads import RequestedFill, UnfilledError
 from millstream_server.storage.model.errors import StorageError
 
 _ATTEMPTS = 3
@@ -29,7 +29,8 @@ _UNUSED_S = 10
 
 
 class ArchivedFill(Struct, frozen=True):
-    """The counterpart of ``Fill`` for archived records. ``load`` caches a span under ``name``."""
+    """The counterpart of ``RequestedFill`` for archived records. ``load`` caches a span under
+    ``name``."""
 
     name: str
     offset: int
@@ -73,7 +74,9 @@ class SpanFiller:
         self._reads: set[asyncio.Task[None]] = set()
         self._is_evicting = False
 
-    async def finish(self, log: Log, read: Callable[[], T], fill: Fill | ArchivedFill) -> T:
+    async def finish(
+        self, log: Log, read: Callable[[], T], fill: RequestedFill | ArchivedFill
+    ) -> T:
         """Return the result of a read that is ``UNFINISHED``, or raise its exception."""
         # A read may need several spans at once. Other readers must not evict them while it waits
         # for the next span, or it might never finish.
@@ -101,7 +104,7 @@ class SpanFiller:
         self,
         log: Log,
         read: Callable[[], T],
-        fill: Fill | ArchivedFill,
+        fill: RequestedFill | ArchivedFill,
         done: Callable[[T | None, BaseException | None], None],
     ) -> None:
         """Like ``finish``, but call ``done`` with the result or the exception."""
@@ -118,15 +121,19 @@ class SpanFiller:
         self._reads.add(task)
         task.add_done_callback(self._reads.discard)
 
-    def _start(self, log: Log, fill: Fill | ArchivedFill) -> asyncio.Task[FilledSpan | None]:
-        name = fill.job.parquet_path if isinstance(fill, Fill) else fill.name
+    def _start(
+        self, log: Log, fill: RequestedFill | ArchivedFill
+    ) -> asyncio.Task[FilledSpan | None]:
+        name = fill.job.parquet_path if isinstance(fill, RequestedFill) else fill.name
         key = name, fill.offset
         if key not in self._fills:
             self._fills[key] = asyncio.create_task(self._fill(log, name, fill), name="fill")
             self._fills[key].add_done_callback(partial(self._filled, key))
         return self._fills[key]
 
-    async def _fill(self, log: Log, name: str, fill: Fill | ArchivedFill) -> FilledSpan | None:
+    async def _fill(
+        self, log: Log, name: str, fill: RequestedFill | ArchivedFill
+    ) -> FilledSpan | None:
         # Another job may have finished since the read has looked.
         if (span := log.directory.filled.find(name, fill.offset)) is not None:
             return span

@@ -1,0 +1,1 @@
+"""Replication: leaders push batches to their followers, and maintain the ISR."""

@@ -12,13 +12,13 @@ from millstream_server.broker.replication.leader_wire import welcome_message
 from millstream_server.broker.replication.transfers import Lane
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.outlet import Outlet
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 from millstream_server.runtime.system.soon import Soon
 
 _HELLO_TIMEOUT_S = 5.0
 
 
-async def serve_lane(leader: Leader, stream: Stream, caller: Caller, soon: Soon) -> None:
+async def serve_lane(leader: Leader, stream: RequestStream, caller: Caller, soon: Soon) -> None:
     """Pass a follower's requests to its session, and send the session's messages, until the session
     ends. Raises ServiceError."""
     try:

@@ -6,7 +6,7 @@ from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.replicate_stream import serve_lane
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 
@@ -22,7 +22,7 @@ class ReplicationServicer:
         """Add the service to a table of calls."""
         table.add(REPLICATION_SERVICE, self, self._counters)
 
-    async def replicate(self, stream: Stream, caller: Caller) -> None:
+    async def replicate(self, stream: RequestStream, caller: Caller) -> None:
         """Push batches to a follower."""
         self._counters.stream_opened("replicate")
         try:
@@ -31,9 +31,9 @@ class ReplicationServicer:
             self._counters.stream_closed("replicate")
 
 
-REPLICATION_SERVICE = Service(
+REPLICATION_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["ReplicationService"],
-    Row(
+    MethodRow(
         "Replicate",
         ReplicationServicer.replicate,
         Operation.CLUSTER_ACTION,

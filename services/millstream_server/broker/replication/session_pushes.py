@@ -20,7 +20,7 @@ from millstream_server.broker.replication.transfers import (
 )
 from millstream_server.broker.resources.runs import from_within, read_run
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 # A throttled transfer is checked again after this time, because the limit may have been raised.
 _HELD_MS_MAX = 500
@@ -77,7 +77,7 @@ class FollowerCursor(PushedPartition):
         the batch that the follower needs."""
         return max(self.transfer.next_offset, self.replica.log.local_start_offset)
 
-    def read_newest(self, bytes_max: int) -> Run | None:
+    def read_newest(self, bytes_max: int) -> BatchRun | None:
         """Return all records that the peer lacks, if they are in memory and ready to be sent.
         A transfer on the catch-up lane must change lanes first."""
         transfer = self.transfer
@@ -87,7 +87,7 @@ class FollowerCursor(PushedPartition):
         run = self.replica.log.read_recent(transfer.next_offset, bytes_max, end_offset)
         return run if run is not None and run.next_offset == end_offset else None
 
-    def read(self, offset: int, bytes_max: int) -> Run:
+    def read(self, offset: int, bytes_max: int) -> BatchRun:
         """Read the next records for the follower. Raises BeginElsewhere if they do not start at the
         offset that the follower needs."""
         replica = self.replica
@@ -100,7 +100,7 @@ class FollowerCursor(PushedPartition):
             raise BeginElsewhere(next_offset, run.first_offset)
         return run
 
-    def advance(self, run: Run) -> tuple[bytes, ...]:
+    def advance(self, run: BatchRun) -> tuple[bytes, ...]:
         """Advance the transfer past a run that is being sent, and return the run's entry."""
         replica = self.replica
         transfer = self.transfer
@@ -199,7 +199,7 @@ class LaneQueue(PushQueue[FollowerCursor]):
             return 0
         return min(size, max(1, limit // 4))
 
-    def count(self, cursor: FollowerCursor, run: Run) -> None:
+    def count(self, cursor: FollowerCursor, run: BatchRun) -> None:
         """Count a pushed run against the reassignment throttle, if that applies to the replica."""
         if self._limit(cursor):
             self._throttle.pushed(len(run.data))

@@ -23,11 +23,15 @@ from millstream.record.batch import Frame
 from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.resources.runs import has_append_time, raise_corruption
-from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka
+from millstream_server.storage.batches.converted_batches import (
+    ConvertedBatch,
+    to_columnar,
+    to_kafka,
+)
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 # Up to this total size, converting uncompressed batches is faster than handing them to a thread.
 _AT_ONCE_BYTES = 4096
@@ -55,12 +59,14 @@ class Conversions:
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self.size_bytes = 0
-        self._kept: OrderedDict[_Key, list[Part]] = OrderedDict()
+        self._kept: OrderedDict[_Key, list[ConvertedBatch]] = OrderedDict()
         # Consumers at the end of a log all request the same batch at once. Only one converts it.
         self._under_way: dict[_Key, Lock] = {}
         self._lock = Lock()
 
-    def for_kafka(self, replica: SourceReplica, run: Run) -> tuple[list[bytes | memoryview], int]:
+    def for_kafka(
+        self, replica: SourceReplica, run: BatchRun
+    ) -> tuple[list[bytes | memoryview], int]:
         """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
         is expensive, only the first batches are returned. The result may be larger than the run.
         Raises StorageError and ServiceError."""
@@ -82,7 +88,7 @@ class Conversions:
                 return pieces, header.next_offset
         return pieces, run.next_offset
 
-    def is_quick(self, replica: SourceReplica, run: Run, *, for_kafka: bool) -> bool:
+    def is_quick(self, replica: SourceReplica, run: BatchRun, *, for_kafka: bool) -> bool:
         """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises
         the same errors."""
         size = 0
@@ -94,11 +100,13 @@ class Conversions:
                     return False
         return True
 
-    def for_grpc(self, replica: SourceReplica, run: Run, bytes_max: int, stop_offset: int) -> Run:
+    def for_grpc(
+        self, replica: SourceReplica, run: BatchRun, bytes_max: int, stop_offset: int
+    ) -> BatchRun:
         """Return the run as columnar batches, starting with the batch that contains the requested
         offset. The result has at most ``bytes_max`` bytes, but at least one batch. Raises
         StorageError and ServiceError."""
-        taken: list[Part] = []
+        taken: list[ConvertedBatch] = []
         for part in self._columnar(replica.log, run):
             bytes_max -= len(part.data)
             if bytes_max >= 0 or not taken:
@@ -110,7 +118,7 @@ class Conversions:
         end = taken[-1].next_offset
         stored = run.stored_bytes or len(run.data)
         stored = stored * (end - first) // max(1, run.next_offset - run.first_offset)
-        return Run(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)
+        return BatchRun(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)
 
     def clear(self) -> None:
         """Empty the cache."""
@@ -118,18 +126,18 @@ class Conversions:
             self._kept.clear()
             self.size_bytes = 0
 
-    def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
+    def _columnar(self, log: Log, run: BatchRun) -> Iterator[ConvertedBatch]:
         for frame, header in _batches(log, run):
             if header.is_kafka:
                 parts = self._converted(log, run, frame, (log.key, header, False))
                 first = bisect_right(parts, run.read_offset, key=attrgetter("next_offset"))
                 yield from parts[first:]
             else:
-                yield Part(
+                yield ConvertedBatch(
                     header.base_offset, header.next_offset, run.data[frame.start : frame.end]
                 )
 
-    def _converted(self, log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
+    def _converted(self, log: Log, run: BatchRun, frame: Frame, key: _Key) -> list[ConvertedBatch]:
         with self._lock:
             if key in self._kept:
                 self._kept.move_to_end(key)
@@ -141,7 +149,7 @@ class Conversions:
         finally:
             self._under_way.pop(key, None)
 
-    def _keep(self, key: _Key, parts: list[Part]) -> list[Part]:
+    def _keep(self, key: _Key, parts: list[ConvertedBatch]) -> list[ConvertedBatch]:
         with self._lock:
             if self._kept.setdefault(key, parts) is parts:
                 self.size_bytes += _memory(parts)
@@ -152,11 +160,11 @@ class Conversions:
         return parts
 
 
-def _memory(parts: list[Part]) -> int:
+def _memory(parts: list[ConvertedBatch]) -> int:
     return _ENTRY_BYTES + sum(_PART_BYTES + len(part.data) for part in parts)
 
 
-def _batches(log: Log, run: Run) -> Iterator[tuple[Frame, BatchHeader]]:
+def _batches(log: Log, run: BatchRun) -> Iterator[tuple[Frame, BatchHeader]]:
     try:
         for frame in iterate_frames(run.data):
             yield frame, parse_header(run.data, frame.batch_start, frame.end)
@@ -164,7 +172,7 @@ def _batches(log: Log, run: Run) -> Iterator[tuple[Frame, BatchHeader]]:
         raise_corruption(log, run)
 
 
-def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
+def _convert(log: Log, run: BatchRun, frame: Frame, key: _Key) -> list[ConvertedBatch]:
     _, header, dated = key
     batch = run.data[frame.batch_start : frame.end]
     try:

@@ -24,7 +24,7 @@ from millstream_server.storage.batches.timestamp_types import RETYPED
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.model.markers import MARKER_ATTRIBUTES
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
@@ -36,19 +36,19 @@ _RECORD_COUNT = slice(53, 57)
 _BASE_SEQUENCE = slice(90, 94)
 
 
-def has_append_time(run: Run, settings: TopicSettings) -> bool:
+def has_append_time(run: BatchRun, settings: TopicSettings) -> bool:
     """True if the timestamp of the run's records is the append time of their batch."""
     return run.is_retyped != settings.original_log_append_time
 
 
-def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified: bool) -> Run:
+def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified: bool) -> BatchRun:
     """Return the run at ``offset``, from memory or else with ``Log.read``."""
     return log.read_recent(offset, bytes_max, end_offset) or measure(
         log.read(offset, bytes_max, end_offset, verified=verified), offset
     )
 
 
-def raise_corruption(log: Log, run: Run) -> NoReturn:
+def raise_corruption(log: Log, run: BatchRun) -> NoReturn:
     """Reread the run with verification, so that the log detects the corruption itself and goes
     offline, as it does after any other read."""
     with suppress(OffsetOutOfRangeError):  # The records are archived, or have been deleted.
@@ -60,10 +60,10 @@ def raise_corruption(log: Log, run: Run) -> NoReturn:
     )
 
 
-def measure(data: bytes, offset: int) -> Run:
+def measure(data: bytes, offset: int) -> BatchRun:
     """Return ``data`` as a run with its offsets. An empty run is placed at ``offset``."""
     if not data:
-        return Run(data, offset, offset)
+        return BatchRun(data, offset, offset)
     position = 0
     size = len(data)
     first = None
@@ -78,10 +78,10 @@ def measure(data: bytes, offset: int) -> Run:
             break
     base = _field(data, start, _BASE_OFFSET)
     next_offset = base + _field(data, start, _LAST_OFFSET_DELTA) + 1
-    return Run(data, first, next_offset, bool(attributes & ATTRIBUTE_KAFKA), offset)
+    return BatchRun(data, first, next_offset, bool(attributes & ATTRIBUTE_KAFKA), offset)
 
 
-def of_one_timestamp_type(run: Run) -> Run:
+def of_one_timestamp_type(run: BatchRun) -> BatchRun:
     """The run up to the first batch whose timestamp type differs from that of its first batch."""
     is_retyped = None
     for start, batch_start in _frames(run.data):
@@ -94,7 +94,7 @@ def of_one_timestamp_type(run: Run) -> Run:
     return replace(run, is_retyped=bool(is_retyped))
 
 
-def has_records(run: Run) -> bool:
+def has_records(run: BatchRun) -> bool:
     """True if the run has a record in Kafka's format. There, a transaction marker is a record, but
     other control batches and batches that compaction has emptied have none."""
     data = run.data
@@ -107,7 +107,7 @@ def has_records(run: Run) -> bool:
     return False
 
 
-def first_append_ms(run: Run) -> int | None:
+def first_append_ms(run: BatchRun) -> int | None:
     """Return the append time of the first batch with records that is not a control batch."""
     data = run.data
     for _, start in _frames(data):
@@ -117,7 +117,7 @@ def first_append_ms(run: Run) -> int | None:
     return None
 
 
-def record_ranges(run: Run, start_offset: int, end_offset: int) -> Iterator[range]:
+def record_ranges(run: BatchRun, start_offset: int, end_offset: int) -> Iterator[range]:
     """Yield the offsets of each batch that is not a control batch, limited to the given range."""
     data = run.data
     for _, start in _frames(data):
@@ -136,7 +136,7 @@ def _frames(data: bytes) -> Iterator[tuple[int, int]]:
         position = start + length
 
 
-def from_within(run: Run, offset: int) -> Run:
+def from_within(run: BatchRun, offset: int) -> BatchRun:
     """If compaction or sealing merged the run's first batch from several, return the run from
     ``offset``, where one of them began. Otherwise return the run unchanged."""
     frame = next(iterate_frames(run.data))

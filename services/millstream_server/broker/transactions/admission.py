@@ -15,7 +15,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append, Join
 from millstream_server.broker.transactions.joins import TransactionJoiner
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 
 # A partition and a producer id.
 _Key = tuple[Replica, int]
@@ -78,7 +78,9 @@ def _needs_join(replica: Replica, append: Append) -> bool:
     state = producers.get(last.producer_id)
     if state is None or state.epoch != last.producer_epoch:
         return True
-    return state.open is None and producers.check(last).decision is not Decision.DUPLICATE_HIT
+    return (
+        state.open is None and producers.check(last).decision is not SequenceDecision.DUPLICATE_HIT
+    )
 
 
 def _share_failure(first: Append, join: Join, waiting: deque[Append]) -> None:

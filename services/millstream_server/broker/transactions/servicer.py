@@ -12,7 +12,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.state.appends import Append
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.storage.model.markers import Marker
 
 _SIGNED_MAX = (1 << 63) - 1
@@ -133,10 +133,12 @@ def _open_transactions(replica: Replica) -> list[public_pb.OpenTransaction]:
     ]
 
 
-MARKER_SERVICE = Service(
+MARKER_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["MarkerService"],
-    Row("WriteMarkers", MarkerServicer.write_markers, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "WriteMarkers", MarkerServicer.write_markers, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
         "ListOpenTransactions",
         MarkerServicer.list_open_transactions,
         Operation.CLUSTER_ACTION,

@@ -52,7 +52,7 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of, raise_status
 from millstream_server.runtime.rpc.forwarding import call_options, forward
-from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 # Errors of a coordinator that does not have the group yet, or no longer has it. Nothing was
@@ -80,7 +80,7 @@ class LocalCoordinator(Protocol):
     async def answer(self, method: str, request: Any, access: Access) -> Message:
         """Serve a unary call. Raises ServiceError."""
 
-    async def session(self, first: Any, caller: Caller, stream: Stream) -> None:
+    async def session(self, first: Any, caller: Caller, stream: RequestStream) -> None:
         """Serve a member whose first message has been read. Raises ServiceError."""
 
 
@@ -233,7 +233,7 @@ class GroupFront:
 
     # Members
 
-    async def session(self, stream: Stream, caller: Caller) -> None:
+    async def session(self, stream: RequestStream, caller: Caller) -> None:
         """Serve the stream of a member, or relay it to the group's coordinator."""
         first = await stream.read()
         if first is grpc.aio.EOF:
@@ -285,7 +285,7 @@ class GroupFront:
         found: tuple[Any, bytes] | None = await self._ask_coordinator(group_id, join)
         return found
 
-    async def _relay(self, call: Any, answer: bytes, stream: Stream) -> None:
+    async def _relay(self, call: Any, answer: bytes, stream: RequestStream) -> None:
         """Forward messages in both directions until either side ends the stream."""
         relay = asyncio.ensure_future(_forward_messages(call, answer, stream))
         self._relays.add(relay)
@@ -308,7 +308,7 @@ class GroupFront:
         return self._local
 
 
-async def _forward_messages(call: Any, answer: bytes, stream: Stream) -> None:
+async def _forward_messages(call: Any, answer: bytes, stream: RequestStream) -> None:
     """Forward messages. Raises ServiceError if either side ends the stream with an error."""
 
     async def up() -> None:
@@ -354,8 +354,8 @@ def group_page(
 
 def _unary(
     method: str, operation: Operation, resources: Resources, audit: Audit | None = None
-) -> Row:
-    return Row(method, partial(GroupFront.answer, method=method), operation, resources, audit)
+) -> MethodRow:
+    return MethodRow(method, partial(GroupFront.answer, method=method), operation, resources, audit)
 
 
 def _topics_of(entries: Iterable[Any], operation: Operation | None = None) -> list[Resource]:
@@ -413,10 +413,10 @@ def _deleted_offsets(request: pb.DeleteOffsetsRequest, names: Names) -> dict[str
     return {"partitions": listed(partitions)}
 
 
-GROUP_SERVICE = Service(
+GROUP_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"],
     # A group evicts a member with late heartbeats, so neither quotas nor overload delay them.
-    Row(
+    MethodRow(
         "Session", GroupFront.session, Operation.READ, _session_resources, quotas=None, urgent=True
     ),
     _unary("FetchOffsets", Operation.DESCRIBE, _fetched_resources),
@@ -440,6 +440,6 @@ GROUP_SERVICE = Service(
     ),
     _unary("ListGroups", Operation.DESCRIBE, always(ANY_GROUP)),
     _unary("DescribeGroup", Operation.DESCRIBE, one_group),
-    Row("DescribeLag", GroupFront.describe_lag, Operation.DESCRIBE, _lag_resources),
+    MethodRow("DescribeLag", GroupFront.describe_lag, Operation.DESCRIBE, _lag_resources),
     _unary("DeleteGroup", Operation.DELETE, one_group, Audit(ResourceType.GROUP)),
 )

@@ -40,7 +40,7 @@ from millstream_server.runtime.rpc.access import (
 from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 _DESCRIBED_TOPICS_MAX = 10_000
@@ -415,41 +415,43 @@ def _decommissioned(request: public.DecommissionBrokerRequest, names: Names) -> 
     return {"target_node_id": request.node_id, "cancel": request.cancel}
 
 
-METADATA_SERVICE = Service(
+METADATA_SERVICE = ServiceRows(
     public.DESCRIPTOR.services_by_name["MetadataService"],
-    Row(
+    MethodRow(
         "WatchCluster",
         MetadataServicer.watch_cluster,
         Operation.DESCRIBE,
         _watched_topics,
         denies_entries=True,
     ),
-    Row(
+    MethodRow(
         "DescribeCluster", MetadataServicer.describe_cluster, Operation.DESCRIBE, _described_cluster
     ),
-    Row("ListTopics", MetadataServicer.list_topics, Operation.DESCRIBE, always(ANY_TOPIC)),
-    Row(
+    MethodRow("ListTopics", MetadataServicer.list_topics, Operation.DESCRIBE, always(ANY_TOPIC)),
+    MethodRow(
         "DescribeTopics",
         MetadataServicer.describe_topics,
         Operation.DESCRIBE,
         lambda request: topics([*request.names, *request.topic_ids]),
     ),
-    Row("OpenRequestSession", MetadataServicer.open_request_session, Operation.NONE, always()),
-    Row(
+    MethodRow(
+        "OpenRequestSession", MetadataServicer.open_request_session, Operation.NONE, always()
+    ),
+    MethodRow(
         "CreateTopic",
         MetadataServicer.create_topic,
         Operation.CREATE,
         lambda request: topics([request.name]),
         audit=Audit(ResourceType.TOPIC, _created),
     ),
-    Row(
+    MethodRow(
         "DeleteTopic",
         MetadataServicer.delete_topic,
         Operation.DELETE,
         _topic_by_id,
         audit=Audit(ResourceType.TOPIC),
     ),
-    Row(
+    MethodRow(
         "CreatePartitions",
         MetadataServicer.create_partitions,
         Operation.ALTER,
@@ -458,76 +460,78 @@ METADATA_SERVICE = Service(
             ResourceType.TOPIC, lambda request, _: {"partition_count": request.partition_count}
         ),
     ),
-    Row(
+    MethodRow(
         "DescribeConfigs",
         MetadataServicer.describe_configs,
         Operation.DESCRIBE_CONFIGS,
         _topic_by_name,
     ),
-    Row(
+    MethodRow(
         "AlterConfigs",
         MetadataServicer.alter_configs,
         Operation.ALTER_CONFIGS,
         _topic_by_name,
         audit=Audit(ResourceType.TOPIC, _altered),
     ),
-    Row(
+    MethodRow(
         "ConfirmRetention",
         MetadataServicer.confirm_retention,
         Operation.ALTER_CONFIGS,
         always(CLUSTER),
         audit=Audit(details=_confirmed),
     ),
-    Row(
+    MethodRow(
         "AllocateProducerId",
         MetadataServicer.allocate_producer_id,
         Operation.IDEMPOTENT_WRITE,
         always(CLUSTER),
     ),
-    Row("FindCoordinator", MetadataServicer.find_coordinator, Operation.DESCRIBE, one_group),
-    Row("DescribeQuorum", MetadataServicer.describe_quorum, Operation.DESCRIBE, always(CLUSTER)),
-    Row(
+    MethodRow("FindCoordinator", MetadataServicer.find_coordinator, Operation.DESCRIBE, one_group),
+    MethodRow(
+        "DescribeQuorum", MetadataServicer.describe_quorum, Operation.DESCRIBE, always(CLUSTER)
+    ),
+    MethodRow(
         "AlterQuorum",
         MetadataServicer.alter_quorum,
         Operation.ALTER,
         always(CLUSTER),
         audit=Audit(details=_quorum_change),
     ),
-    Row(
+    MethodRow(
         "UnregisterNode",
         MetadataServicer.unregister_node,
         Operation.ALTER,
         always(CLUSTER),
         audit=Audit(details=_target_node),
     ),
-    Row(
+    MethodRow(
         "ElectLeaders",
         MetadataServicer.elect_leaders,
         Operation.ALTER,
         always(CLUSTER),
         audit=Audit(details=_elected),
     ),
-    Row(
+    MethodRow(
         "AlterPartitionReassignments",
         MetadataServicer.alter_partition_reassignments,
         Operation.ALTER,
         always(CLUSTER),
         audit=Audit(details=_reassigned),
     ),
-    Row(
+    MethodRow(
         "ListPartitionReassignments",
         MetadataServicer.list_partition_reassignments,
         Operation.DESCRIBE,
         always(CLUSTER),
     ),
-    Row(
+    MethodRow(
         "DecommissionBroker",
         MetadataServicer.decommission_broker,
         Operation.ALTER,
         always(CLUSTER),
         audit=Audit(details=_decommissioned),
     ),
-    Row(
+    MethodRow(
         "DrainBroker",
         MetadataServicer.drain_broker,
         Operation.ALTER,

@@ -20,7 +20,7 @@ from millstream_server.runtime.rpc.access import (
 )
 from millstream_server.runtime.rpc.audit import Audit, Names
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 
@@ -108,45 +108,45 @@ def _hanging_place(request: pb.AbortHangingTransactionRequest, names: Names) -> 
     return {"partition": request.partition, "start_offset": request.start_offset}
 
 
-TRANSACTION_SERVICE = Service(
+TRANSACTION_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["TransactionService"],
-    Row(
+    MethodRow(
         "InitTransactions",
         TransactionServicer.init_transactions,
         Operation.WRITE,
         one_transactional_id,
     ),
-    Row(
+    MethodRow(
         "EndTransaction", TransactionServicer.end_transaction, Operation.WRITE, one_transactional_id
     ),
-    Row(
+    MethodRow(
         "ListTransactions",
         TransactionServicer.list_transactions,
         Operation.DESCRIBE,
         always(ANY_TRANSACTIONAL_ID),
     ),
-    Row(
+    MethodRow(
         "DescribeTransaction",
         TransactionServicer.describe_transaction,
         Operation.DESCRIBE,
         one_transactional_id,
     ),
     # WRITE, as in Kafka: a client with that permission can also abort by taking over the id.
-    Row(
+    MethodRow(
         "AbortTransaction",
         TransactionServicer.abort_transaction,
         Operation.WRITE,
         one_transactional_id,
         audit=Audit(TRANSACTIONAL_ID),
     ),
-    Row(
+    MethodRow(
         "ListHangingTransactions",
         TransactionServicer.list_hanging_transactions,
         Operation.DESCRIBE,
         lambda request: topics(request.topics) or [ANY_TOPIC],
     ),
     # ALTER on the cluster, as for Kafka's WriteTxnMarkers. The response describes the topic.
-    Row(
+    MethodRow(
         "AbortHangingTransaction",
         TransactionServicer.abort_hanging_transaction,
         Operation.ALTER,

@@ -23,11 +23,11 @@ from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceO
 from millstream_server.coordinator.groups.handlers.transaction_offsets import TransactionOffsets
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentReason,
+    GroupResult,
     GroupResultBuilder,
-    Result,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CurrentAssignmentRecord,
     Record,
@@ -103,7 +103,7 @@ class GroupShard:
         """Apply a record during replay."""
         self.state.apply(record)
 
-    def loaded(self, now: Moment) -> Result[None]:
+    def loaded(self, now: Moment) -> GroupResult[None]:
         """Start serving after the replay. Every member gets a full session timeout (invariant 25,
         one owner per partition), and changes that happened while the shard had no owner are
         handled."""
@@ -134,7 +134,7 @@ class GroupShard:
         self._rebalance_where_topics_changed(frozenset(), former, changes, now)
         return changes.result(None)
 
-    def topics_changed(self, topics: TopicIndex, now: Moment) -> Result[None]:
+    def topics_changed(self, topics: TopicIndex, now: Moment) -> GroupResult[None]:
         """Handle topics that were created or deleted, or that got more partitions."""
         created = frozenset(topics.by_id.keys() - self.topics.by_id.keys())
         former, self._rebalancer.topics = self.topics, topics
@@ -148,7 +148,7 @@ class GroupShard:
         self._rebalance_where_topics_changed(created, former, changes, now)
         return changes.result(None)
 
-    def fire(self, now: Moment) -> Iterator[Result[None]]:
+    def fire(self, now: Moment) -> Iterator[GroupResult[None]]:
         """Run the timers that are due; yields one result per timer."""
         for (kind, group_id, member_id), due_ms in self.sessions.timers.take_due(now.monotonic_ms):
             if kind == SESSION:
@@ -208,7 +208,7 @@ class GroupShard:
                 )
 
     def _changed_topics(
-        self, group: Group, former: TopicIndex, before: Mapping[bytes, int]
+        self, group: ConsumerGroup, former: TopicIndex, before: Mapping[bytes, int]
     ) -> tuple[str, ...]:
         """Return the names of the topics that were created, deleted or extended. ``before`` maps
         topic ids to their former partition counts."""
@@ -222,11 +222,11 @@ class GroupShard:
         ]
         return tuple(sorted(changed))
 
-    def _subscribed(self, group: Group) -> frozenset[bytes]:
+    def _subscribed(self, group: ConsumerGroup) -> frozenset[bytes]:
         return frozenset(_partition_counts(group, self.topics))
 
 
-def _partition_counts(group: Group, topics: TopicIndex) -> dict[bytes, int]:
+def _partition_counts(group: ConsumerGroup, topics: TopicIndex) -> dict[bytes, int]:
     """Return the partition count of each topic that a group subscribes to, by topic id."""
     ids = frozenset().union(*map(topics.subscribed, group.members.values()))
     return {topic_id: topics.by_id[topic_id].partition_count for topic_id in ids}

@@ -13,9 +13,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.cluster.groups.group_front import group_page
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.admission import GroupAdmission
 from millstream_server.coordinator.groups.handlers.offset_requests import Outcomes
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
@@ -30,7 +30,7 @@ from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.rpc.access import CLUSTER, GROUP, TOPIC, Access, Operation
 from millstream_server.runtime.rpc.access import topics as topic_resources
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 
 
 class CoordinatorCalls:
@@ -39,7 +39,7 @@ class CoordinatorCalls:
     def __init__(
         self,
         shards: GroupShards,
-        admission: Admission,
+        admission: GroupAdmission,
         end_offsets: EndOffsets,
         lags: GroupLags,
         transactions: TransactionCommits,
@@ -72,7 +72,9 @@ class CoordinatorCalls:
         """Serve a unary call. Raises ServiceError."""
         return await self._unary[method](request, access)
 
-    async def session(self, first: pb.SessionRequest, caller: Caller, stream: Stream) -> None:
+    async def session(
+        self, first: pb.SessionRequest, caller: Caller, stream: RequestStream
+    ) -> None:
         """Serve a member whose first message has been read. Raises ServiceError."""
         if self._streams >= self._config.streams_max:
             raise ServiceError(Reason.THROTTLED, "too many members are connected")
@@ -230,7 +232,7 @@ class CoordinatorCalls:
         else:
             bounds = await prepare_commits(shard, self._end_offsets, group_id, valid)
 
-        def change(core: GroupShard, now: Moment) -> Result[Outcomes]:
+        def change(core: GroupShard, now: Moment) -> GroupResult[Outcomes]:
             if preview:
                 return core.offsets.preview_reset(group_id, valid, bounds, now)
             apply = core.offsets.reset if reset else core.offsets.commit

@@ -9,7 +9,7 @@ from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.cluster.fan_out import SharedResult
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
@@ -48,7 +48,7 @@ class GroupLags:
         self._history = LagHistory()
         self._refresh_all = SharedResult(lambda: self._refresh(self.groups()))
 
-    def groups(self) -> list[Group]:
+    def groups(self) -> list[ConsumerGroup]:
         """Return all groups."""
         return [group for _, group in self._select(())]
 
@@ -104,7 +104,7 @@ class GroupLags:
                 await asyncio.sleep(0)
         return response
 
-    def _select(self, group_ids: Sequence[str]) -> list[tuple[GroupShard, Group]]:
+    def _select(self, group_ids: Sequence[str]) -> list[tuple[GroupShard, ConsumerGroup]]:
         """Return the groups with these ids, or all groups, each with its shard."""
         wanted = set(group_ids)
         return [
@@ -114,7 +114,7 @@ class GroupLags:
             if not wanted or group_id in wanted
         ]
 
-    def _partitions_of(self, groups: Iterable[Group], topic: str = "") -> set[Partition]:
+    def _partitions_of(self, groups: Iterable[ConsumerGroup], topic: str = "") -> set[Partition]:
         known = self._shards.topics.by_id
         committed: set[Partition] = set().union(*(group.committed_offsets for group in groups))
         return {
@@ -123,15 +123,17 @@ class GroupLags:
             if partition[0] in known and (not topic or known[partition[0]].name == topic)
         }
 
-    async def _refresh(self, groups: Iterable[Group], topic: str = "") -> None:
+    async def _refresh(self, groups: Iterable[ConsumerGroup], topic: str = "") -> None:
         await self._end_offsets.refresh(sorted(self._partitions_of(groups, topic)))
 
-    async def _refresh_with_ages(self, groups: Sequence[Group], topic: str) -> None:
+    async def _refresh_with_ages(self, groups: Sequence[ConsumerGroup], topic: str) -> None:
         """A call for all groups uses the ages of the last sample instead, to spare the disks."""
         await self._refresh(groups, topic)
         await self._end_offsets.look_up_ages(self._offsets_of(groups, topic))
 
-    def _offsets_of(self, groups: Sequence[Group], topic: str = "") -> dict[GroupPartition, int]:
+    def _offsets_of(
+        self, groups: Sequence[ConsumerGroup], topic: str = ""
+    ) -> dict[GroupPartition, int]:
         partitions = self._partitions_of(groups, topic)
         return {
             (group.group_id, partition): committed.offset
@@ -141,7 +143,7 @@ class GroupLags:
         }
 
     def _topic_names(
-        self, shard: GroupShard, group: Group, only: str, access: Access
+        self, shard: GroupShard, group: ConsumerGroup, only: str, access: Access
     ) -> dict[bytes, str]:
         """Return the group's topics that the caller asks for and may describe, by id."""
         known = self._shards.topics.by_id
@@ -156,7 +158,11 @@ class GroupLags:
         }
 
     def _describe(
-        self, group: Group, names: dict[bytes, str], with_partitions: bool, described: pb.GroupLag
+        self,
+        group: ConsumerGroup,
+        names: dict[bytes, str],
+        with_partitions: bool,
+        described: pb.GroupLag,
     ) -> None:
         described.group_id = group.group_id
         described.state = messages.group_state(group.state)

@@ -14,7 +14,7 @@ from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
-from millstream_server.coordinator.groups.state.changes import AssignmentPush, Result
+from millstream_server.coordinator.groups.state.changes import AssignmentPush, GroupResult
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.groups.state.record_codec import GROUP_CODEC
 from millstream_server.coordinator.groups.state.records import Partition, PendingOffsetRecord
@@ -85,7 +85,7 @@ class GroupRuntime(ShardRuntime[GroupShard]):
             self._awaiting_outcomes.pop(changed, None)
 
     def _on_stored(self, result: ShardResult[Any, Any]) -> None:
-        assert isinstance(result, Result)
+        assert isinstance(result, GroupResult)
         if self._awaiting_outcomes:
             groups = {
                 record.group_id

@@ -19,12 +19,12 @@ from msgspec.structs import replace
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.admission import GroupAdmission
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinReply
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentPush,
     AssignmentReason,
-    Result,
+    GroupResult,
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -35,7 +35,7 @@ from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.network.addresses import peer_host
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 from millstream_server.runtime.transport.client_tasks import start_subtask
 
 
@@ -47,7 +47,7 @@ class MemberSessionStream:
         number: int,
         caller: Caller,
         shards: GroupShards,
-        admission: Admission,
+        admission: GroupAdmission,
         end_offsets: EndOffsets,
         config: CoordinatorConfig,
     ) -> None:
@@ -70,7 +70,7 @@ class MemberSessionStream:
         self._wake = asyncio.Event()
         self._has_capacity = asyncio.Event()
 
-    async def run(self, first: pb.SessionRequest, stream: Stream) -> None:
+    async def run(self, first: pb.SessionRequest, stream: RequestStream) -> None:
         """Serve until either side ends the stream. ``first`` is its first message, which was
         already read. Raises ServiceError if the stream must end with an error."""
         reading = start_subtask(self._read(first, stream))
@@ -105,7 +105,7 @@ class MemberSessionStream:
         self._out.append(response)
         self._wake.set()
 
-    async def _write(self, stream: Stream) -> None:
+    async def _write(self, stream: RequestStream) -> None:
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -136,7 +136,7 @@ class MemberSessionStream:
 
     # Receiving
 
-    async def _read(self, request: Any, stream: Stream) -> None:
+    async def _read(self, request: Any, stream: RequestStream) -> None:
         try:
             while request is not grpc.aio.EOF:
                 if await self._handle(request):
@@ -184,7 +184,7 @@ class MemberSessionStream:
             raise ServiceError(Reason.INVALID_REQUEST, "member_id: a stream belongs to one member")
         shard = self._shards.of_group(request.group_id)
 
-        def handler(core: GroupShard, now: Moment) -> Result[JoinReply]:
+        def handler(core: GroupShard, now: Moment) -> GroupResult[JoinReply]:
             shard.streams[self._number] = self
             result = core.membership.join(request, self._number, now)
             self._member_id = result.reply.member_id

@@ -13,7 +13,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.offset_requests import Bounds, CommittedOffsets
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.records import (
     EARLIEST_OFFSET,
@@ -36,7 +36,7 @@ async def fetch_offsets(
     the group if ``wanted`` is None. Raises ServiceError, such as UNSTABLE_OFFSET_COMMIT if a
     partition that must be stable has a pending offset."""
 
-    def fetch(core: GroupShard, now: Moment) -> Result[CommittedOffsets]:
+    def fetch(core: GroupShard, now: Moment) -> GroupResult[CommittedOffsets]:
         if any(map(must_be_stable, core.transactions.unstable(group_id, wanted))):
             raise ServiceError(
                 Reason.UNSTABLE_OFFSET_COMMIT,

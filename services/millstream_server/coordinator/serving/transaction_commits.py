@@ -18,17 +18,17 @@ from millstream_server.coordinator.groups.handlers.transaction_offsets import (
     JoinedCommit,
     TransactionDecision,
 )
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 T = TypeVar("T")
 # Returns the number of the transaction, like ``TransactionCoordinators.join``.
 Join = Callable[[pb.JoinTransactionRequest], Awaitable[int]]
-CommitHandler = Callable[[JoinedCommit, GroupShard, Moment], Result[T]]
+CommitHandler = Callable[[JoinedCommit, GroupShard, Moment], GroupResult[T]]
 
 
 class TransactionCommits:
@@ -76,9 +76,9 @@ class TransactionCommits:
             ) from None
 
 
-PENDING_OFFSETS_SERVICE = Service(
+PENDING_OFFSETS_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["PendingOffsetsService"],
-    Row(
+    MethodRow(
         "EndPendingOffsets",
         TransactionCommits.end_pending_offsets,
         Operation.CLUSTER_ACTION,

@@ -11,7 +11,7 @@ from functools import partial
 from millstream_metadata.delta import Delta
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.offset_requests import Bounds
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupShards
@@ -73,5 +73,5 @@ class TruncatedLogs:
         return found
 
 
-def _move_offsets_back(bounds: Bounds, core: GroupShard, now: Moment) -> Result[None]:
+def _move_offsets_back(bounds: Bounds, core: GroupShard, now: Moment) -> GroupResult[None]:
     return core.offsets.logs_truncated(bounds, now)

@@ -27,7 +27,7 @@ from millstream_server.coordinator.transactions.shard import (
 )
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 T = TypeVar("T")
 # A handler whose first argument is an unused producer id, or 0. It replies None to wait.
@@ -246,13 +246,13 @@ _METHODS: dict[str, Callable[[TransactionCalls, Any], Any]] = {
 }
 
 
-def _row(method: str) -> Row:
+def _row(method: str) -> MethodRow:
     async def handle(calls: TransactionCalls, request: Any, caller: Caller) -> Any:
         return await calls.answer(method, request)
 
-    return Row(method, handle, Operation.CLUSTER_ACTION, always(CLUSTER))
+    return MethodRow(method, handle, Operation.CLUSTER_ACTION, always(CLUSTER))
 
 
-TRANSACTION_COORDINATOR_SERVICE = Service(
+TRANSACTION_COORDINATOR_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["TransactionCoordinatorService"], *map(_row, _METHODS)
 )

@@ -7,14 +7,14 @@ from typing import Any
 
 from millstream_metadata.delta import Delta
 from millstream_server.alerts.evaluator.context import LocalLog
-from millstream_server.alerts.evaluator.evaluation import Evaluation
+from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.parts import ErasureParts
 from millstream_server.erasure.broker.servicer import ErasureServicer
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.runtime.system.worker_pool import WorkerPool
@@ -42,7 +42,7 @@ class BrokerErasure:
         peers: Peers,
         search: BrokerSearch,
         sealing: BrokerSealing,
-        evaluation: Evaluation,
+        evaluation: AlertEvaluator,
         thread: Executor,
         conversion_workers: WorkerPool,
     ) -> None:
@@ -85,7 +85,7 @@ class BrokerErasure:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def read(self, after: int = 0) -> list[Erasure]:
+    async def read(self, after: int = 0) -> list[ConfirmedErasure]:
         """Return the image's erasures with numbers above ``after``. Raises ServiceError."""
         numbers = self._context.image.backups.erasures
         return [await self._parts.ledger.erasure(number) for number in numbers if number > after]

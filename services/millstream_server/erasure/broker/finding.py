@@ -13,13 +13,13 @@ from typing import NamedTuple
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.broker.rules.conflicts import contradiction
 from millstream_server.archive.broker.writing.led_manifest import history_of
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.format.manifest import Gap
+from millstream_server.backup.format.manifest import BackupGap
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
@@ -27,7 +27,7 @@ from millstream_server.broker.resources.runs import measure
 from millstream_server.broker.state.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.erasure.broker.places import backup_listing, set_aside_listings
 from millstream_server.erasure.offsets import ErasedRun
-from millstream_server.erasure.rules.offsets import (
+from millstream_server.erasure.planning.scanned_offsets import (
     aborted_offsets,
     intersections,
 )
@@ -37,7 +37,7 @@ from millstream_server.search.workers import Workers
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 _READ_BYTES = 2 * 1024 * 1024
 _SAMPLE_BYTES = 64 * 1024
@@ -46,7 +46,7 @@ _PIECES_QUERY = f"headers.{SPLIT_HEADER}=*"
 _Step = Callable[[pb.SearchSpanRequest], Awaitable[pb.SearchSpanResponse]]
 
 
-class Wanted(NamedTuple):
+class WantedRecords(NamedTuple):
     """The records to find."""
 
     query: str
@@ -74,7 +74,7 @@ class Wanted(NamedTuple):
         return "Wanted(...)"
 
 
-class Found(NamedTuple):
+class FoundMatches(NamedTuple):
     """The matches of one scan. Several scans may find a record, but only one has it as a sample."""
 
     ranges: list[ErasedRun]
@@ -89,13 +89,13 @@ class Found(NamedTuple):
 class _PartitionScans:
     """The scans of one partition."""
 
-    def __init__(self, key: LogKey, topic: str, wanted: Wanted) -> None:
+    def __init__(self, key: LogKey, topic: str, wanted: WantedRecords) -> None:
         self._key = key
         self._topic = topic
         self._wanted = wanted
         self._sampled: set[int] = set()
 
-    async def run(self, step: _Step, offsets: range) -> AsyncIterator[Found]:
+    async def run(self, step: _Step, offsets: range) -> AsyncIterator[FoundMatches]:
         """Repeat a step for whatever it leaves of some offsets."""
         wanted = self._wanted
         pending = [(part.start, part.stop) for part in intersections(offsets, wanted.offsets)[::-1]]
@@ -118,7 +118,7 @@ class _PartitionScans:
             pending += ((rest.start_offset, rest.end_offset) for rest in response.remaining[::-1])
             samples = [hit for hit in response.hits if hit.record.offset not in self._sampled]
             self._sampled.update(hit.record.offset for hit in samples)
-            yield Found(
+            yield FoundMatches(
                 _runs_of(response.erasure_matches.matched),
                 samples,
                 further=_runs_of(response.erasure_matches.further),
@@ -158,7 +158,7 @@ class MatchFinder:
         self._workers = workers
         self._search = PartitionSearch(replicas, workers)
 
-    async def in_log(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
+    async def in_log(self, replica: Replica, wanted: WantedRecords) -> AsyncIterator[FoundMatches]:
         """Scan a leader's log up to its end."""
         log = replica.log
         epoch = replica.state.leader_epoch
@@ -181,7 +181,9 @@ class MatchFinder:
         if replica.state.leader_epoch != epoch:
             raise ServiceError(Reason.NOT_LEADER, "the leader changed during the scan")
 
-    async def in_set_aside(self, replica: Replica, wanted: Wanted) -> AsyncIterator[Found]:
+    async def in_set_aside(
+        self, replica: Replica, wanted: WantedRecords
+    ) -> AsyncIterator[FoundMatches]:
         """Scan the segments that a leader's archive has set aside."""
         log = replica.log
         scans = _PartitionScans(log.key, replica.state.topic, wanted)
@@ -205,8 +207,8 @@ class MatchFinder:
             )
 
     async def in_backup(
-        self, key: LogKey, topic: str, wanted: Wanted, end_offset: int
-    ) -> AsyncIterator[Found]:
+        self, key: LogKey, topic: str, wanted: WantedRecords, end_offset: int
+    ) -> AsyncIterator[FoundMatches]:
         """Scan the records below an offset in the continuous backup. The topic may be deleted."""
         scans = _PartitionScans(key, topic, wanted)
         with scans.reporting():
@@ -218,8 +220,8 @@ class MatchFinder:
                 yield found
 
     async def _in_listing(
-        self, scans: _PartitionScans, listing: Listing, config: LogConfig, offsets: range
-    ) -> AsyncIterator[Found]:
+        self, scans: _PartitionScans, listing: EntryListing, config: LogConfig, offsets: range
+    ) -> AsyncIterator[FoundMatches]:
         archive = self._search.archive
         rows = partial(archive.search_in, listing, config)
         batches = partial(archive.scan_batches, listing, config)
@@ -232,8 +234,8 @@ class MatchFinder:
             for step, part in work:
                 async for found in scans.run(step, part):
                     yield found
-            if not isinstance(entry, Gap):
-                yield Found([], [], own)
+            if not isinstance(entry, BackupGap):
+                yield FoundMatches([], [], own)
 
     async def _aborted(self, replica: Replica, end_offset: int) -> AsyncIterator[range]:
         """Yield ranges that include all aborted records below an offset."""
@@ -260,7 +262,7 @@ class MatchFinder:
         start = request.start_offset
         end = request.end_offset
 
-        def read() -> Run:
+        def read() -> BatchRun:
             if start < replica.last_stable_offset:
                 read = partial(self._reader.read, replica, READ_UNCOMMITTED, verified=True)
                 return read(start, _READ_BYTES, end)

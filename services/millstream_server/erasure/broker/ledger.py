@@ -19,7 +19,7 @@ from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.cluster.backup_calls import begin_erasure, ensure_erasures_topic
 from millstream_server.erasure.broker.context import ErasureContext
-from millstream_server.erasure.offsets import Erasure
+from millstream_server.erasure.offsets import ConfirmedErasure
 from millstream_server.erasure.wire import decode_erasure
 
 # Decoded offsets take about fifty times the memory of stored ones.
@@ -37,7 +37,7 @@ class ErasureLedger:
         self._decode_lock = asyncio.Lock()
         # Kept, so that backups continue while ``__erasures`` has no leader.
         self._stored: dict[int, bytes] = {}
-        self._decoded: dict[int, Erasure] = {}
+        self._decoded: dict[int, ConfirmedErasure] = {}
 
     async def begin(
         self,
@@ -63,7 +63,7 @@ class ErasureLedger:
         )
         return await begin_erasure(cluster, erasure)
 
-    async def erasure(self, number: int) -> Erasure:
+    async def erasure(self, number: int) -> ConfirmedErasure:
         """Return an erasure of the image."""
         if number not in self._stored:  # Outside the lock, so that failing calls do not queue up.
             await self.records(number)

@@ -8,12 +8,12 @@ from millstream_protocol.v1 import broker_erasure_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.resources.jobs import run_job
-from millstream_server.erasure.broker.finding import Found, MatchFinder, Wanted
+from millstream_server.erasure.broker.finding import FoundMatches, MatchFinder, WantedRecords
 from millstream_server.erasure.broker.places import has_unscanned_backup
 from millstream_server.erasure.broker.split_lines import SplitLineFinder
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, PartitionId, set_aside_id
-from millstream_server.erasure.rules.offsets import divide_set_aside, unscanned_offsets
-from millstream_server.erasure.rules.samples import SAMPLES_MAX, shortened
+from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
+from millstream_server.erasure.planning.scanned_offsets import divide_set_aside, unscanned_offsets
 from millstream_server.erasure.wire import encode_records
 from millstream_server.search.workers import Workers
 from millstream_server.storage.model.log_key import LogKey
@@ -43,7 +43,7 @@ async def find_matches(
     key = LogKey(request.topic_id, request.partition)
     asked = request.wanted
     (topic,) = request.wanted.topics
-    wanted = Wanted(
+    wanted = WantedRecords(
         asked.query,
         asked.since_ms if asked.HasField("since_ms") else None,
         asked.until_ms if asked.HasField("until_ms") else None,
@@ -55,7 +55,9 @@ async def find_matches(
     further: list[ErasedRun] = []
     set_aside: list[ErasedRun] = []
 
-    async def collect(scans: AsyncIterator[Found], matched: list[ErasedRun] = runs) -> list[range]:
+    async def collect(
+        scans: AsyncIterator[FoundMatches], matched: list[ErasedRun] = runs
+    ) -> list[range]:
         covered = []
         async for found in scans:
             if found.covered:
@@ -93,7 +95,7 @@ async def find_matches(
         await _add_unscanned_copies(replicas, replica, response)
     covered = await collect(finder.in_backup(key, topic, wanted, start_offset))
 
-    async def scan_again(wanted: Wanted) -> AsyncIterator[Found]:
+    async def scan_again(wanted: WantedRecords) -> AsyncIterator[FoundMatches]:
         if replica is not None:
             async for found in finder.in_log(replica, wanted):
                 yield found
@@ -133,9 +135,7 @@ async def _add_unscanned_copies(
     context = replicas.context
     key = replica.log.key
     archiving = context.archiving
-    if archiving.set_aside_lists is not None:
-        response.unscanned_lists.extend(await archiving.set_aside_lists(key))
-    if archiving.abandoned_objects is not None:
-        for url in await archiving.abandoned_objects(key):
-            response.abandoned_objects.add(node_id=context.node_id, path=url)
+    response.unscanned_lists.extend(await archiving.set_aside_lists(key))
+    for url in await archiving.abandoned_objects(key):
+        response.abandoned_objects.add(node_id=context.node_id, path=url)
     response.has_lost_records = await has_unscanned_backup(replicas, replica)

@@ -4,7 +4,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from millstream_server.alerts.evaluator.context import LocalLog
-from millstream_server.alerts.evaluator.evaluation import Evaluation
+from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
 from millstream_server.archive.broker.feature import binding_of
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.runtime.system.interfaces import Executor
@@ -12,10 +12,10 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.sealing.broker.rewriter import SegmentRewriter
 
 if TYPE_CHECKING:
-    from millstream_server.erasure.broker.confirming import PendingPlans
     from millstream_server.erasure.broker.follow_ups import AlertFollowUps
     from millstream_server.erasure.broker.ledger import ErasureLedger
     from millstream_server.erasure.broker.passes import PassRunner
+    from millstream_server.erasure.broker.pending_plans import PendingPlans
     from millstream_server.erasure.broker.status import StatusCollector
     from millstream_server.erasure.broker.version_checks import VersionChecks
 
@@ -28,7 +28,7 @@ class ErasureParts:
         context: ErasureContext,
         *,
         log: LocalLog,
-        evaluation: Evaluation,
+        evaluation: AlertEvaluator,
         rewriter: SegmentRewriter,
         thread: Executor,
         conversion_workers: WorkerPool,
@@ -50,7 +50,7 @@ class ErasureParts:
     @cached_property
     def plans(self) -> "PendingPlans":
         """The plans that wait for their confirmation."""
-        from millstream_server.erasure.broker.confirming import PendingPlans
+        from millstream_server.erasure.broker.pending_plans import PendingPlans
 
         return PendingPlans(self.context, self.ledger, self.follow_ups)
 

@@ -22,7 +22,7 @@ from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.replica_wiper import ReplicaWiper
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets, PartitionId, set_aside_id
-from millstream_server.erasure.rules.passes import (
+from millstream_server.erasure.passes import (
     PassProgress,
     current_progress,
     has_former_replica,

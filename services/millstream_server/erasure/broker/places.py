@@ -6,7 +6,7 @@ from millstream_metadata.image_codec import decode_image
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.broker.feature import binding_of
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.broker.writing.set_aside import has_entries
 from millstream_server.archive.manifests.format import decode_page, ref_of
@@ -14,9 +14,9 @@ from millstream_server.archive.manifests.names import PartitionFolder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.divergence import has_lost_records, unrecorded_names
 from millstream_server.backup.format.manifest import decode_manifest
-from millstream_server.backup.format.point import Point, backups_by_key
+from millstream_server.backup.format.point import BackupPoint, backups_by_key
 from millstream_server.backup.points import published_names, read_point
-from millstream_server.backup.source import LogState
+from millstream_server.backup.source import CapturedLogState
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -25,7 +25,7 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
 
-async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogConfig] | None:
+async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[EntryListing, LogConfig] | None:
     """Return a partition of the continuous backup with its timestamp type, or None if the backup
     lacks it. Raises StoreError and StorageError."""
     context = replicas.context
@@ -50,7 +50,7 @@ async def backup_listing(replicas: Replicas, key: LogKey) -> tuple[Listing, LogC
             config = LogConfig(
                 log_append_time=settings.original_log_append_time, was_retyped=settings.was_retyped
             )
-            return Listing(key, store, folder, manifest.spans, offsets, is_backup=True), config
+            return EntryListing(key, store, folder, manifest.spans, offsets, is_backup=True), config
     return None
 
 
@@ -60,7 +60,7 @@ async def has_unscanned_backup(replicas: Replicas, replica: Replica) -> bool:
     context = replicas.context
     log = replica.log
     backup = backups_by_key(await committed_point(context)).get(log.key)
-    state = LogState(
+    state = CapturedLogState(
         log_start_offset=log.start_offset,
         end_offset=log.written_end_offset,
         epochs=log.epochs.entries,
@@ -68,7 +68,7 @@ async def has_unscanned_backup(replicas: Replicas, replica: Replica) -> bool:
     return backup is not None and has_lost_records(backup, state)
 
 
-async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[Listing]:
+async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[EntryListing]:
     """Yield the segments of each set-aside list of a partition. Raises StoreError and
     CorruptManifestError."""
     archive = replicas.context.archiving
@@ -81,10 +81,10 @@ async def set_aside_listings(replicas: Replicas, key: LogKey) -> AsyncIterator[L
         if has_entries(listed.key):
             segments = decode_page(await store.objects.get(listed.key)).segments
             offsets = range(segments[0].base_offset, segments[-1].end_offset)
-            yield Listing(key, store, folder, segments, offsets)
+            yield EntryListing(key, store, folder, segments, offsets)
 
 
-async def committed_point(broker: BrokerContext) -> Point | None:
+async def committed_point(broker: BrokerContext) -> BackupPoint | None:
     """Return the point of the continuous backup, if there is one. Raises ServiceError."""
     image = broker.cluster.image
     commit = image.backups.commit

@@ -13,7 +13,7 @@ from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.ledger import ErasureLedger
 from millstream_server.erasure.broker.matches import check_run_count
 from millstream_server.erasure.broker.places import committed_point, unrecorded_backup_url
-from millstream_server.erasure.rules.plans import (
+from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
     check_request,
@@ -21,7 +21,7 @@ from millstream_server.erasure.rules.plans import (
     unscanned_topics,
     without_dropped,
 )
-from millstream_server.erasure.rules.selection import Target, select_targets
+from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.erasure.wire import run_count
 from millstream_server.runtime.rpc.access import Access
 
@@ -92,12 +92,12 @@ class PlannedErasure:
                 ranges += (await self._ledger.records(number)).unscanned
         return ranges
 
-    async def _candidates(self) -> list[Target]:
+    async def _candidates(self) -> list[TargetTopic]:
         broker = self._context.replicas.context
         point = await committed_point(broker)
         image = self._context.image
         existing = [
-            Target(
+            TargetTopic(
                 topic.name,
                 topic.topic_id,
                 range(len(topic.partitions)),
@@ -116,12 +116,12 @@ class PlannedErasure:
         for former in image.backups.former_topics:
             deleted[former.topic_id] = former.name, range(former.partition_count)
         return existing + [
-            Target(name, topic_id, partitions, is_deleted=True)
+            TargetTopic(name, topic_id, partitions, is_deleted=True)
             for topic_id, (name, partitions) in deleted.items()
             if topic_id not in image.topics
         ]
 
-    async def _scan_each(self, remaining: Iterator[tuple[Target, int]]) -> None:
+    async def _scan_each(self, remaining: Iterator[tuple[TargetTopic, int]]) -> None:
         for target, partition in remaining:
             found = await self._scan_partition(target, partition)
             self._run_count += run_count(found.records)
@@ -131,7 +131,7 @@ class PlannedErasure:
             self.progress.partitions_done += 1
 
     async def _scan_partition(
-        self, target: Target, partition: int
+        self, target: TargetTopic, partition: int
     ) -> broker_pb.FindMatchesResponse:
         context = self._context
         request = broker_pb.FindMatchesRequest(

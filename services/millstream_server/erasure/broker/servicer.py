@@ -17,9 +17,9 @@ from millstream_server.runtime.rpc.access import (
 )
 from millstream_server.runtime.rpc.audit import Audit, listed
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
-from millstream_server.search.scope import ENTRIES_MAX, names_topic
+from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 from millstream_server.search.workers import Workers
 
 
@@ -130,32 +130,38 @@ def _scanned_topics(request: pb.PlanErasureRequest) -> list[Resource]:
     return named if len(names) == len(request.topics) else [*named, ANY_TOPIC]
 
 
-ERASURE_SERVICE = Service(
+ERASURE_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["ErasureService"],
-    Row("PlanErasure", ErasureServicer.plan_erasure, Operation.DELETE, _scanned_topics),
-    Row(
+    MethodRow("PlanErasure", ErasureServicer.plan_erasure, Operation.DELETE, _scanned_topics),
+    MethodRow(
         "Erase",
         ErasureServicer.erase,
         Operation.DELETE,
         lambda request: topics(request.topics),
         Audit(details=lambda request, names: {"topics": listed(request.topics)}),
     ),
-    Row("ListErasures", ErasureServicer.list_erasures, Operation.DESCRIBE, always(ANY_TOPIC)),
-    Row("ReadErasures", ErasureServicer.read_erasures, Operation.ALTER, always(CLUSTER)),
+    MethodRow("ListErasures", ErasureServicer.list_erasures, Operation.DESCRIBE, always(ANY_TOPIC)),
+    MethodRow("ReadErasures", ErasureServicer.read_erasures, Operation.ALTER, always(CLUSTER)),
 )
-BROKER_ERASURE_SERVICE = Service(
+BROKER_ERASURE_SERVICE = ServiceRows(
     broker_pb.DESCRIPTOR.services_by_name["BrokerErasureService"],
-    Row("FindMatches", ErasureServicer.find_matches, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "FindMatches", ErasureServicer.find_matches, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
         "FindAlertCopies",
         ErasureServicer.find_alert_copies,
         Operation.CLUSTER_ACTION,
         always(CLUSTER),
     ),
-    Row("StoreErasure", ErasureServicer.store_erasure, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("LoadErasure", ErasureServicer.load_erasure, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("CompareLog", ErasureServicer.compare_log, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "StoreErasure", ErasureServicer.store_erasure, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
+        "LoadErasure", ErasureServicer.load_erasure, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow("CompareLog", ErasureServicer.compare_log, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
         "DescribeErasing",
         ErasureServicer.describe_erasing,
         Operation.CLUSTER_ACTION,

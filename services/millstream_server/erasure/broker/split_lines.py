@@ -10,12 +10,12 @@ from typing import NamedTuple
 from millstream.v1.broker_service_pb2 import SubscribedRecord
 from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.erasure.broker.finding import Found, Wanted
+from millstream_server.erasure.broker.finding import FoundMatches, WantedRecords
 from millstream_server.erasure.offsets import ErasedRun
-from millstream_server.erasure.rules.offsets import bridged
-from millstream_server.erasure.rules.samples import SAMPLES_MAX, shortened
-from millstream_server.erasure.rules.split_lines import (
-    Piece,
+from millstream_server.erasure.planning.samples import SAMPLES_MAX, shortened
+from millstream_server.erasure.planning.scanned_offsets import bridged
+from millstream_server.erasure.planning.split_lines import (
+    PieceLocation,
     SplitLines,
     Window,
     nearby_offsets,
@@ -38,10 +38,10 @@ class SplitLineFinder:
 
     def __init__(
         self,
-        scan: Callable[[Wanted], AsyncIterator[Found]],
+        scan: Callable[[WantedRecords], AsyncIterator[FoundMatches]],
         workers: Workers,
         topic: str,
-        wanted: Wanted,
+        wanted: WantedRecords,
     ) -> None:
         """``scan`` scans the partition's log and its continuous backup."""
         self._scan = scan
@@ -70,10 +70,10 @@ class SplitLineFinder:
         samples = [shortened(SearchHit(topic=self._topic, record=each)) for each in firsts.values()]
         return SplitLineMatches(ranges, sorted(further), samples)
 
-    async def _list(self, wanted: Wanted) -> list[Piece]:
+    async def _list(self, wanted: WantedRecords) -> list[PieceLocation]:
         return [_place_of(piece) async for found in self._scan(wanted) for piece in found.pieces]
 
-    async def _read(self, pieces: set[Piece]) -> dict[Piece, SubscribedRecord]:
+    async def _read(self, pieces: set[PieceLocation]) -> dict[PieceLocation, SubscribedRecord]:
         """Return the records of some pieces. A piece that was deleted meanwhile is left out."""
         if not pieces:
             return {}
@@ -104,5 +104,7 @@ class SplitLineFinder:
                 lines.add_reaches(split_id, reaches)
 
 
-def _place_of(piece: pb.LinePiece) -> Piece:
-    return Piece(piece.record.offset, piece.record.leader_epoch, piece.split_id, piece.size_bytes)
+def _place_of(piece: pb.LinePiece) -> PieceLocation:
+    return PieceLocation(
+        piece.record.offset, piece.record.leader_epoch, piece.split_id, piece.size_bytes
+    )

@@ -5,7 +5,7 @@ from millstream_metadata.image import Image
 from millstream_server.archive.store.old_versions import old_versions_advice
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.erasure.broker.version_checks import VersionChecks
-from millstream_server.erasure.rules.status import numbers_of, statuses_of
+from millstream_server.erasure.status import numbers_of, statuses_of
 from millstream_server.runtime.rpc.access import TOPIC, Access
 
 # The response must arrive before the client's timeout, even if the archive is unreachable.

@@ -3,8 +3,8 @@
 import asyncio
 from contextvars import Context
 
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.manifests.names import root_of
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.broker.replicas.context import BrokerContext

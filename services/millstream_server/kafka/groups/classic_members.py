@@ -3,11 +3,14 @@
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClaimedMember,
     ClassicJoin,
     IdGiven,
-    Sender,
 )
-from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined, Synced
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
+    ClassicJoinReply,
+    ClassicSyncReply,
+)
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
@@ -52,7 +55,7 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
             joins_in_two_steps=call.version >= 4,
             can_skip_assignment=call.version >= 9,
         )
-        reply: Joined | IdGiven = await groups.hold(
+        reply: ClassicJoinReply | IdGiven = await groups.hold(
             request.group_id,
             lambda ticket: lambda core, now: core.classic.join(checked, ticket, now),
         )
@@ -83,7 +86,7 @@ async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> Sy
         assignment.member_id: bytes(assignment.assignment) for assignment in request.assignments
     }
     try:
-        reply: Synced = await groups.hold(
+        reply: ClassicSyncReply = await groups.hold(
             request.group_id,
             lambda ticket: (
                 lambda core, now: core.classic.sync(
@@ -151,9 +154,9 @@ def _not_joined(code: ErrorCode, member_id: str, call: Call) -> JoinGroupRespons
     return JoinGroupResponse(error_code=code, member_id=member_id, protocol_name=no_protocol)
 
 
-def _sender(request: SyncGroupRequest | HeartbeatRequest) -> Sender:
+def _sender(request: SyncGroupRequest | HeartbeatRequest) -> ClaimedMember:
     instance_id = request.group_instance_id or ""
-    return Sender(request.group_id, request.member_id, request.generation_id, instance_id)
+    return ClaimedMember(request.group_id, request.member_id, request.generation_id, instance_id)
 
 
 def _code_without_loading(error: ServiceError) -> ErrorCode:

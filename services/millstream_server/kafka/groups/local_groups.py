@@ -18,7 +18,7 @@ from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.admission import GroupAdmission
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
 from millstream_server.coordinator.groups.handlers.kafka_requests import TopicPartition
 from millstream_server.coordinator.serving.group_shards import GroupRuntime
@@ -44,7 +44,7 @@ class LocalGroups:
         self._coordinator = coordinator
 
     @property
-    def admission(self) -> Admission:
+    def admission(self) -> GroupAdmission:
         """The coordinator's limits."""
         return self._own_coordinator().admission
 

@@ -10,13 +10,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.classic_membership import Sender
+from millstream_server.coordinator.groups.handlers.classic_membership import ClaimedMember
 from millstream_server.coordinator.groups.handlers.kafka_requests import (
     OffsetAndMetadata,
     PartitionErrors,
     TopicPartition,
 )
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.groups.state.records import CommittedOffset
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.kafka.groups.errors import code_for
@@ -151,8 +151,10 @@ async def _stored(
     return codes, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def _sender(request: _Commit, generation: int) -> Sender:
-    return Sender(request.group_id, request.member_id, generation, request.group_instance_id or "")
+def _sender(request: _Commit, generation: int) -> ClaimedMember:
+    return ClaimedMember(
+        request.group_id, request.member_id, generation, request.group_instance_id or ""
+    )
 
 
 def _offsets(request: _Commit) -> _Offsets:
@@ -298,7 +300,7 @@ async def delete(
 
 def _delete(
     request: pb.DeleteOffsetsRequest, core: GroupShard, now: Moment
-) -> Result[pb.CommitOffsetsResponse]:
+) -> GroupResult[pb.CommitOffsetsResponse]:
     """Run the handler, and convert its reply to the message that the audit log reads."""
     named = (
         (partition.topic, number)

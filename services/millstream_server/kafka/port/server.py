@@ -16,7 +16,7 @@ from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
-from millstream_server.runtime.transport.listener import Listener, TlsContext
+from millstream_server.runtime.transport.listener import TcpListener, TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.serving.guard import Guard
 
@@ -45,7 +45,7 @@ class KafkaServer:
         self.routes = Routes(())
         self.guard: Guard | None = None
         self.held_bytes = 0
-        self._listener = Listener(address, tls, on_refused)
+        self._listener = TcpListener(address, tls, on_refused)
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
         # The connections that must still log in, oldest first.

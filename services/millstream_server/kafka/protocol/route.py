@@ -10,7 +10,7 @@ from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
 from millstream_server.runtime.rpc.access import Operation, Resources
 from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row
+from millstream_server.runtime.rpc.rows import MethodRow
 
 _Result = TypeVar("_Result")
 
@@ -22,7 +22,7 @@ class Call(Struct):
     client_id: str
     caller: Caller
     # The ``audit`` of the request's route.
-    audit: Row | None = None
+    audit: MethodRow | None = None
     # These add the entries that the ACLs denied to the response.
     amendments: Sequence[Amendment] = ()
 
@@ -56,7 +56,7 @@ class Route:
         operation: Operation,
         resources: Resources,
         denials: Denials,
-        audit: Row | None = None,
+        audit: MethodRow | None = None,
     ) -> None:
         """``audit`` is the gRPC method under whose name each part of the request is audited."""
         self.api: Api[Any, Any] = api

@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security import acls, records
+from millstream_metadata import security_records as records
+from millstream_metadata.security import acls
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import WILDCARD
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.admin.changes import errors_into
 from millstream_server.kafka.protocol.messages import create_acls, delete_acls, describe_acls

@@ -10,7 +10,7 @@ stay joined only if a frame follows them.
 import re
 from enum import Enum, auto
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.layers import recognize
 from millstream_server.logs.line.levels import LEVEL, line_rank
@@ -245,7 +245,7 @@ class LineJoiner:
         return not _EXCEPTION.match(start) and self._has_level("warning")
 
     def _has_level(self, lowest: str) -> bool:
-        rank, _ = line_rank(Line("", None, self._start.encode(errors="replace"), ()), LEVEL)
+        rank, _ = line_rank(ParsedLine("", None, self._start.encode(errors="replace"), ()), LEVEL)
         return rank is not None and rank >= RANKS[lowest]
 
     def _is_postgresql_part(self, text: str) -> bool:

@@ -54,7 +54,7 @@ _TRACES_MAX = 8
 _NO_STREAM = ""
 
 
-class Entry(NamedTuple):
+class TextEntry(NamedTuple):
     """One log line, or several that belong together."""
 
     # UTF-8, without the last line ending.
@@ -164,7 +164,7 @@ class EntryReader:
             ids[_NO_STREAM] = self._splitter.split_ids[offset]
         return tuple(ids.items())
 
-    def feed(self, data: bytes, now_ms: int) -> list[Entry]:
+    def feed(self, data: bytes, now_ms: int) -> list[TextEntry]:
         """Return the entries that are complete. The last one is held, because it may continue."""
         self._forget_returned_lines()
         self._add_lines(self._splitter.feed(data), now_ms)
@@ -172,12 +172,12 @@ class EntryReader:
             self._add_container_line(line)
         return self._take(now_ms)
 
-    def flush(self, now_ms: int) -> list[Entry]:
+    def flush(self, now_ms: int) -> list[TextEntry]:
         """Return the held entries, but not an unfinished line."""
         self._open.clear()
         return self._take(now_ms)
 
-    def finish(self, now_ms: int) -> list[Entry]:
+    def finish(self, now_ms: int) -> list[TextEntry]:
         """Return everything, including an unfinished line. More bytes may still be fed."""
         lines = self._splitter.finish()
         self._add_lines(lines, now_ms)
@@ -315,7 +315,7 @@ class EntryReader:
             return draft.time_ms is not None
         return self._timeline.states_time(draft.lines[0], draft.arrived_ms)
 
-    def _take(self, now_ms: int) -> list[Entry]:
+    def _take(self, now_ms: int) -> list[TextEntry]:
         drafts = self._drafts
         taken = []
         while drafts:
@@ -342,12 +342,12 @@ class EntryReader:
                 draft.lines = [draft.envelope.extended(draft.lines[1:])]
             value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
             if len(value) > self._bytes_max // 2 or draft.split_id:
-                entries += self._pieces(Entry(value, time_ms, draft.headers), draft)
+                entries += self._pieces(TextEntry(value, time_ms, draft.headers), draft)
             else:
-                entries.append(Entry(value, time_ms, draft.headers))
+                entries.append(TextEntry(value, time_ms, draft.headers))
         return entries
 
-    def _pieces(self, entry: Entry, draft: _EntryDraft) -> list[Entry]:
+    def _pieces(self, entry: TextEntry, draft: _EntryDraft) -> list[TextEntry]:
         """Split an entry if it is too large. A draft with an id is already a piece of a line."""
         value, time_ms, headers = entry
         if not draft.split_id and len(value) + headers_bytes(headers) <= self._bytes_max:
@@ -355,7 +355,7 @@ class EntryReader:
         split_id = draft.split_id or self._ids.at(draft.offset)
         headers = (*headers, (SPLIT_HEADER, split_id.encode()))
         limit = max(self._bytes_max - headers_bytes(headers), self._bytes_max // 2)
-        pieces = [Entry(piece, time_ms, headers) for piece in pieces_of(value, limit)]
+        pieces = [TextEntry(piece, time_ms, headers) for piece in pieces_of(value, limit)]
         self._splits += len(pieces) - 1
         return pieces
 

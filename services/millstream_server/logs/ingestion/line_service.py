@@ -8,7 +8,7 @@ from millstream.v1 import line_service_pb2
 from millstream_server.runtime.rpc.access import Operation, topics
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 #: The limit of a body as it is sent. Each protocol has another limit for the decompressed body.
@@ -31,10 +31,10 @@ def topic_of(request: LineRequest) -> str:
 
 def line_service_with(
     method: str, handler: Callable[[Any, Any, Caller], Any], *, api: str, http_path: str
-) -> Service:
+) -> ServiceRows:
     """Return `LineService` with the row of one method. Its callers need permission to write to the
     request's topic, and are subject to the write quotas."""
-    row = Row(
+    row = MethodRow(
         method,
         handler,
         Operation.WRITE,
@@ -44,10 +44,10 @@ def line_service_with(
         request_bytes_max=BODY_BYTES_MAX,
         http_path=http_path,
     )
-    return Service(_DESCRIPTOR, row)
+    return ServiceRows(_DESCRIPTOR, row)
 
 
-def register_unserved(table: CallTable, service: Service) -> None:
+def register_unserved(table: CallTable, service: ServiceRows) -> None:
     """Reject the calls of a result of ``line_service_with``, until a broker serves them."""
     message = "this node does not have the broker role: send the lines to a broker"
     for row in service.rows.values():

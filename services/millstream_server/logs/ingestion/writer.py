@@ -63,7 +63,7 @@ def _unavailable(error: ServiceError) -> ServiceError:
     )
 
 
-class Lines(Struct):
+class PartitionLines(Struct):
     """Lines for one partition, as columns with one entry per line."""
 
     values: list[bytes] = []
@@ -74,8 +74,8 @@ class Lines(Struct):
     #: An upper bound of their size in a `Publish`.
     size_bytes: int = 0
 
-    def __getitem__(self, part: slice) -> "Lines":
-        return Lines(
+    def __getitem__(self, part: slice) -> "PartitionLines":
+        return PartitionLines(
             self.values[part],
             self.timestamps_ms[part],
             self.keys[part],
@@ -93,7 +93,9 @@ class LinePublisher(Protocol):
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
         """Return the partition for a key."""
 
-    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
+    async def publish_lines(
+        self, name: str, partition: int, lines: PartitionLines, caller: Caller
+    ) -> None:
         """Append lines to a topic, and wait for all in-sync replicas. Raises ServiceError."""
 
 
@@ -184,7 +186,7 @@ class LineWriter:
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
         self._topics: dict[str, TopicState | ServiceError] = {}
         # One request per partition, so that a rejected request has stored nothing.
-        self._portion: dict[tuple[str, int], Lines] = {}
+        self._portion: dict[tuple[str, int], PartitionLines] = {}
         self._portion_records = 0
         self._portion_bytes = 0
 
@@ -293,7 +295,7 @@ class LineWriter:
         count = len(values)
         lines = self._portion.get((source.topic, target.partition))
         if lines is None:
-            lines = self._portion[source.topic, target.partition] = Lines()
+            lines = self._portion[source.topic, target.partition] = PartitionLines()
         lines.values += values
         lines.timestamps_ms += timestamps_ms
         lines.keys += [source.key] * count
@@ -309,7 +311,7 @@ class LineWriter:
         calls = [self._publish(*partition, records) for partition, records in portion.items()]
         await (calls[0] if len(calls) == 1 else results_of(calls))
 
-    async def _publish(self, topic: str, partition: int, records: Lines) -> None:
+    async def _publish(self, topic: str, partition: int, records: PartitionLines) -> None:
         """Publish records. If the leader rejects them because of an invalid record, publish each
         half separately, until only the invalid records remain."""
         try:

@@ -18,29 +18,29 @@ from millstream_server.logs.line.exceptions import ParsedException, exceptions_i
 from millstream_server.logs.line.fields import (
     NESTED,
     ZERO_IDS,
-    Field,
     Fields,
-    Line,
+    LineField,
     Located,
+    ParsedLine,
     as_text,
     without_surrogates,
 )
-from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.json_object import RepeatedValues
 from millstream_server.logs.line.formats.stack_traces import stack_trace_in
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns, zoned_time_ns
 from millstream_server.logs.line.layers import JSON, LOGFMT, MESSAGE, Layer, by_precedence
 from millstream_server.logs.line.levels import LEVEL, LEVELS, layer_rank, level_name, line_rank
 
-EXCEPTION = Field("exception")
+EXCEPTION = LineField("exception")
 _Value = str | int
 _SCALARS = (str, int)
 _PID = re.compile(r"[0-9]{1,18}")
-_REQUEST_ID = Field("request_id")
+_REQUEST_ID = LineField("request_id")
 # The core fields that a pair within a message may supply.
-_FROM_MESSAGE = (Field("service"), Field("trace_id"), Field("span_id"))
+_FROM_MESSAGE = (LineField("service"), LineField("trace_id"), LineField("span_id"))
 _FIELD_SYNTAX = re.compile("[={]")
-_EXCEPTION_PARTS = (Field("exception.stacktrace"), Field("exception.message"))
+_EXCEPTION_PARTS = (LineField("exception.stacktrace"), LineField("exception.message"))
 # Several layers have these fields, with values that differ only in precision or in spelling.
 _SHOWN_ONCE = ("time", "level")
 _ZONE_OFFSET_MAX_S = 14 * 3600
@@ -79,19 +79,19 @@ def _exception(value: _Value) -> str | None:
 
 
 # Each core field, with a function that converts a value or returns None if it does not fit.
-_CORE_FIELDS: dict[Field, Callable[[_Value], str | int | None]] = {
-    Field("time"): _time,
+_CORE_FIELDS: dict[LineField, Callable[[_Value], str | int | None]] = {
+    LineField("time"): _time,
     LEVEL: _text,
-    Field(MESSAGE): _text,
-    Field("logger"): _text,
-    Field("host"): _text,
-    Field("pid"): _pid,
+    LineField(MESSAGE): _text,
+    LineField("logger"): _text,
+    LineField("host"): _text,
+    LineField("pid"): _pid,
     **dict.fromkeys(_FROM_MESSAGE, _text),
     EXCEPTION: _exception,
 }
 
 
-def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
+def interpret(line: ParsedLine, timestamp_ms: int | None = None) -> pb.LogLine:
     """Return the fields of a line. A query for the value of any core field matches the line.
 
     A time without a zone is among the other fields, unless it repeats ``timestamp_ms``.
@@ -143,7 +143,7 @@ def raised_in(message: str, exception: str) -> list[ParsedException]:
     return chain
 
 
-def shown_layers(line: Line) -> list[Layer]:
+def shown_layers(line: ParsedLine) -> list[Layer]:
     """Return the layers that are shown as fields. The text within the last one is the message.
 
     Once a layer has stated the level, its message is shown as the program wrote it, unless that is
@@ -198,7 +198,7 @@ def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | No
     return other
 
 
-def _fill(core: dict[str, Any], field: Field, found: list[Located]) -> None:
+def _fill(core: dict[str, Any], field: LineField, found: list[Located]) -> None:
     for value, _ in found:
         if isinstance(value, _SCALARS) and (converted := _CORE_FIELDS[field](value)) is not None:
             core.setdefault(field.name, converted)
@@ -234,7 +234,7 @@ def _remove(fields: Fields, path: tuple[str, ...]) -> None:
         _remove(inner, path[1:])
         if inner:
             return
-    elif type(fields[key]) is Repeated:
+    elif type(fields[key]) is RepeatedValues:
         values = fields[key]
         fields[key] = values[1] if len(values) == 2 else values[1:]
         return

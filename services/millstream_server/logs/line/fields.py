@@ -1,7 +1,7 @@
 """A record as a log line, and the places in which the name of a field is looked up.
 
-A query names a field without knowing the format of a line. ``Field("status")`` finds 502 in each of
-these lines::
+A query names a field without knowing the format of a line. ``LineField("status")`` finds 502 in
+each of these lines::
 
     {"message": "no stock", "status": 502}                       a member
     {"message": "no stock", "attributes": {"status": 502}}       a member of an object in NESTED
@@ -9,17 +9,17 @@ these lines::
     call failed (status=502)                                     a pair in the text
 
 It also looks in the record's *envelope*, which is its key and its headers. A core field has
-aliases: ``Field("level")`` finds ``severity`` in a line without ``level``.
+aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from millstream_server.logs.line.formats.json_object import Repeated, parse_object
+from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
 from millstream_server.logs.line.formats.pairs import parse_pairs
 from millstream_server.logs.line.formats.stack_traces import (
     STACK_KEY,
-    STACK_TRACE_MARKS,
+    STACK_TRACE_LITERALS,
     stack_trace_in,
 )
 from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
@@ -48,9 +48,9 @@ STREAM_HEADER = "__stream__"
 _KEY = "key"
 _TOPIC = "@topic"
 _EXCEPTION = "exception"
-_FIELDS_AND_MARKS = [
-    *((set(row.groups.values()), row.mark) for row in TEXT_FORMATS),
-    *(({_EXCEPTION}, mark) for mark in STACK_TRACE_MARKS),
+_FIELDS_AND_LITERALS = [
+    *((set(row.groups.values()), row.literal) for row in TEXT_FORMATS),
+    *(({_EXCEPTION}, literal) for literal in STACK_TRACE_LITERALS),
 ]
 _NAME_LENGTH_MAX = 200
 
@@ -61,7 +61,7 @@ Located = tuple[Any, Path]
 Fields = dict[str, Any]
 
 
-class Line:
+class ParsedLine:
     """One record. Filtering, counting and display all read it through this class.
 
     Only a JSON object is parsed at once. Text is parsed when a field is needed from it.
@@ -195,7 +195,7 @@ class Line:
         return names
 
 
-class Field:
+class LineField:
     """A field name, which may refer to several places in a record."""
 
     def __init__(self, name: str) -> None:
@@ -211,7 +211,7 @@ class Field:
         if name == _EXCEPTION:
             self.header_names.remove(STACK_KEY)
         self._headers_beside_value = self.header_names & {name.removeprefix(_HEADERS)}
-        self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
+        self._literals = {literal for names, literal in _FIELDS_AND_LITERALS if name in names}
 
     @property
     def is_level(self) -> bool:
@@ -231,17 +231,19 @@ class Field:
     @property
     def is_in_formats(self) -> bool:
         """True if some format has the field without spelling its name."""
-        return bool(self._marks)
+        return bool(self._literals)
 
     @property
     def stored_names(self) -> Sequence[str]:
-        """A record with the field contains one of these texts or of ``marks``. Empty: not known."""
-        return () if self.name in (_KEY, MESSAGE, _TOPIC) or "" in self._marks else self._last_parts
+        """A record with the field has one of these or of ``format_literals``. Empty: not known."""
+        return (
+            () if self.name in (_KEY, MESSAGE, _TOPIC) or "" in self._literals else self._last_parts
+        )
 
     @property
-    def marks(self) -> Sequence[bytes]:
-        """The marks of the formats that have the field without spelling its name."""
-        return sorted(mark.encode() for mark in self._marks if mark)
+    def format_literals(self) -> Sequence[bytes]:
+        """The literals of the formats that have the field without spelling its name."""
+        return sorted(literal.encode() for literal in self._literals if literal)
 
     def locate_in(self, fields: Fields, *, every_alias: bool = False) -> list[Located]:
         """Return the field's values in a layer. After nulls or objects, the next alias applies."""
@@ -265,7 +267,7 @@ class Field:
                 break
         return found
 
-    def locate_in_envelope(self, line: Line, *, has_own_value: bool = False) -> list[Located]:
+    def locate_in_envelope(self, line: ParsedLine, *, has_own_value: bool = False) -> list[Located]:
         """Return the field's values in the record's key and headers."""
         found: list[Located] = []
         if self.name == _KEY and line.key is not None:
@@ -276,7 +278,7 @@ class Field:
                 found.append((_decoded(value), ()))
         return found
 
-    def locate_in_pairs(self, line: Line) -> list[Located]:
+    def locate_in_pairs(self, line: ParsedLine) -> list[Located]:
         """Return the field's values among the pairs in the line's text."""
         if not self.may_be_named_in(line.free_text):
             return []
@@ -292,14 +294,14 @@ class Field:
                 return True
         return _hides_values(text)
 
-    def _locate(self, line: Line, *, every_reading: bool) -> list[Located]:
+    def _locate(self, line: ParsedLine, *, every_reading: bool) -> list[Located]:
         if self.name == _TOPIC:
             return [(line.topic, ())]
         own = line.own_fields
         found = self.locate_in(own) if own else []
         is_named = self.may_be_named_in(line.free_text)
         # Most texts cannot add a value, and need not be parsed.
-        if is_named or (line.json and not own) or (self._marks and not _has_value(found)):
+        if is_named or (line.json and not own) or (self._literals and not _has_value(found)):
             for layer in by_precedence(line.layers)[bool(own) :]:
                 values = self.locate_in(layer.fields)
                 found += values
@@ -320,14 +322,14 @@ class Field:
                 found += self.locate_in(readings)
         return found + envelope
 
-    def first_text(self, line: Line) -> str | None:
+    def first_text(self, line: ParsedLine) -> str | None:
         """Return the field's first value other than null."""
         for value, _ in self._locate(line, every_reading=False):
             if value is not None and type(value) is not dict:
                 return as_text(value)
         return None
 
-    def texts(self, line: Line) -> list[str]:
+    def texts(self, line: ParsedLine) -> list[str]:
         """Return every text that a query compares, the line's own values before the headers."""
         found = self._locate(line, every_reading=True)
         texts = [as_text(value) for value, _ in found if type(value) is not dict]
@@ -337,7 +339,7 @@ class Field:
             return [*line.message_and_trace()[:1], *line.messages(), *texts]
         return texts
 
-    def enclosing_text(self, line: Line) -> str | None:
+    def enclosing_text(self, line: ParsedLine) -> str | None:
         """Return a text that contains each of ``texts``, without parsing the line's inner layers.
         Returns None if those layers may decode their values."""
         text = line.free_text
@@ -351,14 +353,14 @@ class Field:
         ]
         return "\0".join([text, *own])
 
-    def shown_texts(self, line: Line) -> list[str]:
+    def shown_texts(self, line: ParsedLine) -> list[str]:
         """Return the distinct values under which a line is counted."""
         if self.name == MESSAGE and (messages := line.message_and_trace() or line.messages()):
             return [messages[0]]
         found = self._locate(line, every_reading=False)
         return list({as_text(value): 0 for value, _ in found if type(value) is not dict})
 
-    def exists(self, line: Line) -> bool:
+    def exists(self, line: ParsedLine) -> bool:
         """True if the field has a value other than null."""
         if self.name == MESSAGE and (line.json is None or line.json.inner is not None):
             return True
@@ -423,7 +425,7 @@ def _locate_in(root: Any, root_path: tuple[str, ...], name: str) -> list[Located
     pending: list[tuple[Any, Path, str | None]] = [(root, root_path, name)]
     while pending:
         value, path, rest = pending.pop()
-        if type(value) is Repeated:
+        if type(value) is RepeatedValues:
             pending += [(element, None, rest) for element in reversed(value[1:])]
             pending.append((value[0], path if rest is None else None, rest))
         elif type(value) is list:

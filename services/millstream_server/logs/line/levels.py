@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-from millstream_server.logs.line.fields import Field, Line, Located, as_text
-from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.fields import LineField, Located, ParsedLine, as_text
+from millstream_server.logs.line.formats.json_object import RepeatedValues
 from millstream_server.logs.line.formats.level_names import LEVELS, RANKS, rank_of
 from millstream_server.logs.line.formats.table import JSON_FORMATS, TEXT_FORMATS
 from millstream_server.logs.line.layers import JSON, Layer, by_precedence
@@ -20,16 +20,16 @@ __all__ = [
     "DEFAULT_LEVEL_KEYS",
     "LEVEL",
     "LEVELS",
-    "LevelSign",
+    "LevelLiteral",
     "layer_rank",
+    "level_literals",
     "level_name",
-    "level_signs",
     "line_rank",
     "rank_of",
     "usual_name",
 ]
 
-LEVEL = Field("level")
+LEVEL = LineField("level")
 #: For each JSON key that holds a level as a number, the index in ``LEVELS`` for each number.
 CODED_LEVELS = {
     key: {number: RANKS[level] for number, level in levels.items()}
@@ -41,28 +41,30 @@ _DEFAULTS = [(row, RANKS[row.default_level]) for row in JSON_FORMATS if row.defa
 DEFAULT_LEVEL_KEYS = [key for row, _ in _DEFAULTS for key in row.keys]
 
 
-class LevelSign(NamedTuple):
-    """Evidence of a level in lower-case stored bytes."""
+class LevelLiteral(NamedTuple):
+    """The literal of a format, and the pattern of some of its levels in lower-case stored bytes."""
 
-    #: The ``mark`` of a format: a literal that every line of the format contains.
-    gate: bytes
+    #: The ``literal`` of a format, which every line of the format contains.
+    text: bytes
     #: A regular expression that every line of this format with such a level matches.
     pattern: bytes
 
 
-def level_signs(ranks: Collection[int]) -> list[LevelSign]:
-    """Return the signs of the lines that have one of these levels, but neither its name nor its
+def level_literals(ranks: Collection[int]) -> list[LevelLiteral]:
+    """Return the literals of the lines that have one of these levels, but neither its name nor its
     number in ``CODED_LEVELS``."""
-    signs = {(row.mark, row.mark) for row, rank in _DEFAULTS if rank in ranks}
+    literals = {(row.literal, row.literal) for row, rank in _DEFAULTS if rank in ranks}
     for row in TEXT_FORMATS:
         if codes := row.codes:
             wanted = "|".join(code for name, code in codes.levels.items() if RANKS[name] in ranks)
             if wanted:
-                signs.add((codes.mark or row.mark, codes.context % f"(?:{wanted.lower()})"))
-    # Each sign costs a pass over the data, so formats with the same mark share a sign.
+                literals.add(
+                    (codes.literal or row.literal, codes.context % f"(?:{wanted.lower()})")
+                )
+    # Each literal costs a pass over the data, so formats with the same text share one.
     return [
-        LevelSign(gate.encode(), "|".join(pattern for _, pattern in group).encode())
-        for gate, group in groupby(sorted(signs), key=lambda sign: sign[0])
+        LevelLiteral(text.encode(), "|".join(pattern for _, pattern in group).encode())
+        for text, group in groupby(sorted(literals), key=lambda pair: pair[0])
     ]
 
 
@@ -72,7 +74,7 @@ def usual_name(name: str) -> str:
     return name if rank is None else LEVELS[rank][0].upper()
 
 
-def line_rank(line: Line, field: Field) -> tuple[int | None, str]:
+def line_rank(line: ParsedLine, field: LineField) -> tuple[int | None, str]:
     """Return the rank of a line's level, and the text in the line that names the level.
 
     A line has one rank, so that an application's own field named ``level`` cannot change it.
@@ -93,7 +95,7 @@ def line_rank(line: Line, field: Field) -> tuple[int | None, str]:
     return None, ""
 
 
-def level_name(line: Line, field: Field) -> str | None:
+def level_name(line: ParsedLine, field: LineField) -> str | None:
     """Return the name under which a line's level is shown and counted, if it has a level. A custom
     level keeps its name."""
     name = line.own_fields.get(field.name)
@@ -110,7 +112,7 @@ def layer_rank(layer: Layer) -> int | None:
     return next((rank for rank, _ in _of_layer(layer) if rank is not None), None)
 
 
-def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
+def _candidates(line: ParsedLine) -> Iterator[tuple[int | None, str]]:
     """Yield the possible levels of a line, the most reliable first. A wrapper's level is late,
     because journald and Docker give the same one to everything that a program prints."""
     outermost = line.outermost
@@ -145,7 +147,7 @@ def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
     for root in (fields, body if type(body) is dict else {}) if is_json else ():
         for key, ranks in CODED_LEVELS.items():
             number = root.get(key)
-            number = number[0] if type(number) is Repeated else number
+            number = number[0] if type(number) is RepeatedValues else number
             if isinstance(number, str | int):
                 yield ranks.get(str(number)), first_text
     yield from named[1:]

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.json_object import RepeatedValues
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.formats.times import (
@@ -89,7 +89,7 @@ def _time_in_layers(
 ) -> int | None:
     for layer in layers_from(recognize(text)):
         for value in filter(None, map(layer.fields.get, TIME_KEYS)):
-            first = value[0] if type(value) is Repeated else value
+            first = value[0] if type(value) is RepeatedValues else value
             if not isinstance(first, str | int):
                 continue
             time_ns = parse_time_ns(str(first), zone, reference_ns, day_first)

@@ -17,7 +17,12 @@ from functools import lru_cache
 from typing import Any, TypeVar
 from zlib import crc32
 
-from millstream_server.logs.line.fields import STREAM_HEADER, Field, Line, without_surrogates
+from millstream_server.logs.line.fields import (
+    STREAM_HEADER,
+    LineField,
+    ParsedLine,
+    without_surrogates,
+)
 from millstream_server.logs.line.fine_time import NANOS_PER_MS, nanos_of
 from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank, rank_of
 
@@ -37,7 +42,7 @@ UNKNOWN_LEVEL = "unknown"
 EXTRACTED = "_extracted"
 #: The labels that come from a field of the line. The text of a pushed line must not split its
 #: stream, so it can give only the level, which Grafana receives as metadata.
-DERIVED_FROM = {SERVICE_NAME: Field("service"), HOST: Field("host"), DETECTED_LEVEL: LEVEL}
+DERIVED_FROM = {SERVICE_NAME: LineField("service"), HOST: LineField("host"), DETECTED_LEVEL: LEVEL}
 
 #: Tables of cells have fields with these prefixes, which no stored column can have.
 LABEL_PREFIX = "\0label:"
@@ -153,7 +158,7 @@ def pushed_level(headers: Headers) -> str:
     return level
 
 
-def stream_labels(line: Line) -> Labels:
+def stream_labels(line: ParsedLine) -> Labels:
     """Return all labels of a line. None of them is empty."""
     labels, derived = _header_labels(line.headers)
     labels[TOPIC] = line.topic
@@ -163,7 +168,7 @@ def stream_labels(line: Line) -> Labels:
     return labels
 
 
-def stream_label(line: Line, name: str) -> str:
+def stream_label(line: ParsedLine, name: str) -> str:
     """Return one label of a line, or an empty text. This parses less than ``stream_labels``."""
     if name == TOPIC:
         return line.topic
@@ -189,7 +194,7 @@ def label_field(name: str, *, or_metadata: bool = False) -> str:
     return (LABEL_OR_METADATA_PREFIX if or_metadata else LABEL_PREFIX) + name
 
 
-def derived_label(line: Line, name: str) -> str:
+def derived_label(line: ParsedLine, name: str) -> str:
     """Return one of ``DERIVED_FROM`` as the line's fields determine it."""
     field = DERIVED_FROM[name]
     if field is LEVEL:
@@ -257,7 +262,8 @@ def loki_nanos(
 
 
 def derived_nanos(topic: str, partition: int, offset: _Offsets) -> _Offsets:
-    """Return a number from 1 to 999,999. It rises with the offset, and wraps after the largest."""
+    """Return a number from 1 to 999,999. It rises with the offset, and wraps after the largest.
+    Grafana pages by time alone, so the lines of one millisecond need distinct times."""
     nanos: _Offsets = (offset + _shift(topic, partition)) % (NANOS_PER_MS - 1) + 1
     return nanos
 
@@ -283,7 +289,7 @@ def _parse_stream_header(headers: Headers) -> tuple[int, int, int] | None:
     return (labels, labels + added, nanos) if labels + added < len(headers) else None
 
 
-def _level_texts(line: Line) -> Iterable[str]:
+def _level_texts(line: ParsedLine) -> Iterable[str]:
     """Look the texts up only when they are needed, which few levels do."""
     yield from LEVEL.texts(line)
 

@@ -11,14 +11,14 @@ from typing import Any, NamedTuple
 
 from millstream_server.logs.line.core_fields import EXCEPTION, raised_in, shown_layers
 from millstream_server.logs.line.exceptions import ParsedException
-from millstream_server.logs.line.fields import Field, Fields, Line
+from millstream_server.logs.line.fields import Fields, LineField, ParsedLine
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.layers import MESSAGE, Layer, by_precedence
 from millstream_server.logs.line.levels import LEVEL, LEVELS, layer_rank, line_rank
 from millstream_server.logs.patterns.masking import TEXT_LENGTH_MAX, masked, one_line
 
 #: These fields continue a message, which is often just "request failed".
-REASONS = tuple(map(Field, ("error", "err", "error.message", "err.message")))
+REASONS = tuple(map(LineField, ("error", "err", "error.message", "err.message")))
 _DETAIL_KEYS = {"attributes", "extra", MESSAGE}.union(
     *(field.keys for field in (EXCEPTION, *REASONS))
 )
@@ -37,7 +37,7 @@ _TELLING_KEY = re.compile(
     r"(?i)(?:event|action|type|kind|operation|method|reason|error|^err|^op|^text|^log|^body)$"
 )
 _REQUEST_LINE = re.compile(r"[A-Z]++ \S++ HTTP/[\d.]++")
-_STATUS = Field("status")
+_STATUS = LineField("status")
 _MEMBERS_MAX = 40
 _DEPTH_MAX = 3
 _EXAMPLE_LENGTH_MAX = 300
@@ -62,7 +62,7 @@ class Signature(NamedTuple):
         return self.level in _ERROR_LEVELS if self.level else self.is_exception
 
 
-def signature_of(line: Line) -> Signature:
+def signature_of(line: ParsedLine) -> Signature:
     """Return the signature of a line."""
     message, chain = _content(line)
     if chain:
@@ -80,7 +80,7 @@ def signature_of(line: Line) -> Signature:
     return Signature("" if rank is None else _LEVEL_NAMES[rank], text)
 
 
-def example_of(line: Line) -> str:
+def example_of(line: ParsedLine) -> str:
     """Return a short text that shows the values which a line's signature omits."""
     message, chain = _content(line)
     text = message if isinstance(message, str) else "" if chain else line.text
@@ -97,7 +97,7 @@ def example_of(line: Line) -> str:
     return text if len(text) <= _EXAMPLE_LENGTH_MAX else f"{text[: _EXAMPLE_LENGTH_MAX - 1]}…"
 
 
-def has_plain_message(line: Line) -> bool:
+def has_plain_message(line: ParsedLine) -> bool:
     """True if a line is a JSON object whose members state its level and its final message. Its
     signature then depends only on the ``premasked`` form of that message."""
     layer = line.json
@@ -110,7 +110,7 @@ def has_plain_message(line: Line) -> bool:
     )
 
 
-def _content(line: Line) -> tuple[str | Fields, list[ParsedException]]:
+def _content(line: ParsedLine) -> tuple[str | Fields, list[ParsedException]]:
     """Return a line's message or else its members, and its exceptions if they have a frame."""
     layers = [line.json] if line.json and has_plain_message(line) else shown_layers(line)
     inner = layers[-1].inner if layers else line.text
@@ -132,7 +132,7 @@ def _content(line: Line) -> tuple[str | Fields, list[ParsedException]]:
     return ": ".join(filter(None, (message, reason))), []
 
 
-def _first_text(fields: tuple[Field, ...], layers: list[Layer]) -> str:
+def _first_text(fields: tuple[LineField, ...], layers: list[Layer]) -> str:
     for layer in layers:
         for field in fields:
             for value, _ in field.locate_in(layer.fields):

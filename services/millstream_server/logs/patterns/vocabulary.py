@@ -1,4 +1,7 @@
-"""Judges from a word and its neighbours whether it is a value or a part of the statement."""
+"""Judges from a word and its neighbours whether it is a value or a part of the statement.
+
+The words are English.
+"""
 
 import re
 from collections.abc import Sequence

@@ -24,12 +24,12 @@ from millstream_server.runtime.transport.exchange import (
     AcceptedConnection,
     HttpExchange,
     HttpHandler,
-    Request,
+    HttpRequest,
 )
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.response import respond_text
-from millstream_server.runtime.web.routes import Route, RouteTable, any_request
+from millstream_server.runtime.web.routes import HttpRoute, RouteTable, any_request
 from millstream_server.runtime.web.static_files import accepts_gzip
 
 _DISCARD_BODIES = Limits(message_bytes_max=0)
@@ -92,7 +92,7 @@ class _AdminConnection(Http1Connection):
 
 
 class _AdminContext(Struct):
-    request: Request
+    request: HttpRequest
     exchange: HttpExchange
 
     def respond(self, status: int, text: str) -> None:
@@ -100,9 +100,9 @@ class _AdminContext(Struct):
 
 
 def _get(
-    match: str | Callable[[Request], bool], handler: Callable[[_AdminContext], Awaitable[None]]
-) -> Route[_AdminContext]:
-    return Route(match, {b"GET": handler, b"HEAD": handler})
+    match: str | Callable[[HttpRequest], bool], handler: Callable[[_AdminContext], Awaitable[None]]
+) -> HttpRoute[_AdminContext]:
+    return HttpRoute(match, {b"GET": handler, b"HEAD": handler})
 
 
 async def _send_text(status: int, text: str, context: _AdminContext) -> None:
@@ -168,7 +168,7 @@ class AdminServer:
     def _new_connection(self) -> AcceptedConnection:
         return _AdminConnection(self._connections, self._budget, self._serve)
 
-    async def _serve(self, request: Request, exchange: HttpExchange) -> None:
+    async def _serve(self, request: HttpRequest, exchange: HttpExchange) -> None:
         if handler := self._routes.find(request).handlers.get(request.method):
             await handler(_AdminContext(request, exchange))
         else:

@@ -1,7 +1,7 @@
 """The audit log: one line for each administrative call that changes something, even if it fails.
 
 Routine calls of applications are not audited. Nor are forwarded calls, because the node that the
-client called has logged them. The row of a call says whether it is audited: see ``Row.audit``.
+client called has logged them. The row of a call says whether it is audited: see ``MethodRow``.
 """
 
 import asyncio

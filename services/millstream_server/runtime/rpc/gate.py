@@ -6,7 +6,7 @@ from typing import Any, Protocol
 import grpc
 
 from millstream_server.runtime.rpc.callers import Caller, Context
-from millstream_server.runtime.rpc.rows import Row, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream
 
 #: The message of the cancellation with which ``CallGate.watching`` interrupts a call. The client is
 #: still connected, so the handler may send its pending results before it passes this on.
@@ -16,7 +16,7 @@ ACCESS_LOST = "access lost"
 class CallGate(Protocol):
     """Implemented by ``security.serving.guard.Guard``."""
 
-    async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
+    async def admit(self, caller: Caller, row: MethodRow, context: Context) -> Caller:
         """Return a client with its ``login`` and its ``access``. The client has called this node,
         or another node has forwarded its call. Raises ServiceError."""
 
@@ -33,7 +33,7 @@ class CallThrottle(Protocol):
     def active(self) -> bool:
         """False while the cluster has no quotas."""
 
-    async def admit(self, caller: Caller, row: Row, context: Context, size: int) -> Caller:
+    async def admit(self, caller: Caller, row: MethodRow, context: Context, size: int) -> Caller:
         """Delay and charge a call whose only request has ``size`` bytes, and return the caller with
         its ``account``. Raises ServiceError if a quota is still exceeded after the delay."""
 
@@ -42,7 +42,7 @@ class CheckedStream:
     """Authorizes each request of a stream before the handler receives it. It has no ``read_each``,
     because a check may have to wait for the metadata."""
 
-    def __init__(self, stream: Stream, row: Row, caller: Caller) -> None:
+    def __init__(self, stream: RequestStream, row: MethodRow, caller: Caller) -> None:
         self._stream = stream
         self._resources = row.resources
         self._access = caller.access

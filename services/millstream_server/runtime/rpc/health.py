@@ -16,7 +16,7 @@ from grpc_health.v1 import health_pb2 as pb
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import PlainStatus
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 _STATUS = pb.HealthCheckResponse
 
@@ -69,9 +69,9 @@ class HealthServicer:
 
 
 # Neither quotas nor overload may delay a probe, or Kubernetes restarts the node.
-HEALTH_SERVICE = Service(
+HEALTH_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["Health"],
-    Row(
+    MethodRow(
         "Check",
         HealthServicer.check,
         Operation.NONE,
@@ -80,5 +80,7 @@ HEALTH_SERVICE = Service(
         quotas=None,
         urgent=True,
     ),
-    Row("Watch", HealthServicer.watch, Operation.NONE, always(), needs_login=False, quotas=None),
+    MethodRow(
+        "Watch", HealthServicer.watch, Operation.NONE, always(), needs_login=False, quotas=None
+    ),
 )

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from millstream_server.runtime.rpc.account import BYTES_OUT, UNLIMITED, Account
-from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.rpc.rows import RequestStream
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.transport.time_budget import Share
 
@@ -22,7 +22,7 @@ class Outlet:
 
     def __init__(
         self,
-        stream: Stream,
+        stream: RequestStream,
         soon: Soon,
         next_message: Callable[[], Any | None],
         share: Share | None = None,

@@ -8,13 +8,13 @@ from prometheus_client.registry import Collector
 
 from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.rows import Row, is_public
+from millstream_server.runtime.rpc.rows import MethodRow, is_public
 from millstream_server.runtime.transport.forwarding import CLIENT
 from millstream_server.runtime.transport.server_call import Priority, ServerCall
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
 
-def priority_of(rows: Mapping[str, Row], callers: Callers, call: ServerCall[Any]) -> Priority:
+def priority_of(rows: Mapping[str, MethodRow], callers: Callers, call: ServerCall[Any]) -> Priority:
     """Raft, replication and the sessions of nodes never wait for clients.
 
     A node's call of a public method is urgent, such as a coordinator's write, unless the node

@@ -23,7 +23,7 @@ from grpc_reflection.v1alpha import reflection_pb2 as pb
 
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.rows import MethodRow, RequestStream, ServiceRows
 
 SERVICE_NAMES = (
     "grpc.reflection.v1.ServerReflection",
@@ -65,7 +65,7 @@ class Reflection:
                 field.json_name = field.json_name or _json_name(field.name)
         self._files[file.name] = file
 
-    async def serve(self, stream: Stream, caller: Caller) -> None:
+    async def serve(self, stream: RequestStream, caller: Caller) -> None:
         """Respond to each request on a stream."""
         while (request := await stream.read()) is not grpc.aio.EOF:
             await stream.write(self.answer(request))
@@ -108,9 +108,9 @@ class Reflection:
 
 
 REFLECTION_SERVICES = [
-    Service(
+    ServiceRows(
         pb.DESCRIPTOR.services_by_name["ServerReflection"],
-        Row("ServerReflectionInfo", Reflection.serve, Operation.NONE, always()),
+        MethodRow("ServerReflectionInfo", Reflection.serve, Operation.NONE, always()),
         name=name,
     )
     for name in SERVICE_NAMES

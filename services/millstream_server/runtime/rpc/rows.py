@@ -25,7 +25,7 @@ def is_public(path: str) -> bool:
     return path.startswith(PUBLIC_PREFIXES)
 
 
-class Stream(Protocol):
+class RequestStream(Protocol):
     """The messages of a call with a stream of requests."""
 
     async def read(self) -> Any:
@@ -49,15 +49,15 @@ class Stream(Protocol):
         """Send the response headers before the first response."""
 
 
-class Row(Struct, frozen=True):
+class MethodRow(Struct, frozen=True):
     """One method of a service.
 
     ``handler`` is a method of the service's servicer. Its form depends on the kind of call:
 
     - unary: ``async def handler(self, request, caller)`` returns the response;
     - a stream of responses: ``async def handler(self, request, caller)`` yields the responses;
-    - a stream of requests: ``async def handler(self, stream, caller)`` reads from a ``Stream``, and
-      writes the responses to it or returns the only response.
+    - a stream of requests: ``async def handler(self, stream, caller)`` reads from a
+      ``RequestStream``, and writes the responses to it or returns the only response.
 
     A response is a message or its serialised bytes. A handler fails by raising ServiceError.
     """
@@ -96,15 +96,15 @@ class Row(Struct, frozen=True):
         return AuditLine(self.method, caller, fields, names)
 
 
-class Service:
+class ServiceRows:
     """The rows of one service."""
 
-    def __init__(self, descriptor: ServiceDescriptor, *rows: Row, name: str = "") -> None:
+    def __init__(self, descriptor: ServiceDescriptor, *rows: MethodRow, name: str = "") -> None:
         """``name`` replaces the full name in the descriptor. Raises ValueError if the service is
         not in a public package and has a method that is open to clients."""
         self.descriptor = descriptor
         self.name: str = name or descriptor.full_name
-        self.rows: Mapping[str, Row] = {row.method: row for row in rows}
+        self.rows: Mapping[str, MethodRow] = {row.method: row for row in rows}
         for row in rows:
             path = self.path(row.method)
             if not is_public(path) and row.operation is not Operation.CLUSTER_ACTION:

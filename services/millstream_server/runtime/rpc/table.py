@@ -29,7 +29,7 @@ from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, Method
 from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.requests import parser_of
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 # Leaves space for the fields that another node may add when it forwards a response.
 _RESPONSE_BYTES_MAX = MESSAGE_BYTES_MAX - 64 * 1024
@@ -88,7 +88,7 @@ class CallTable:
         #: The full names of the services that were added.
         self.services: list[str] = []
         #: The rows, by the path of their gRPC method.
-        self.rows: dict[str, Row] = {}
+        self.rows: dict[str, MethodRow] = {}
         #: The size limits that differ from the port's, by gRPC or HTTP path.
         self.request_bytes_max: dict[str, int] = {}
         self._methods_by_http_path: dict[str, str] = {}
@@ -100,7 +100,9 @@ class CallTable:
         assert not self.rows
         self._servers.append((server, callers))
 
-    def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
+    def add(
+        self, service: ServiceRows, servicer: object, counters: ApiCounters | None = None
+    ) -> None:
         """Serve the rows of a service with this servicer. Another call may add further rows of the
         same service."""
         wrappers = {
@@ -119,7 +121,7 @@ class CallTable:
         if service.name not in self.services:
             self.services.append(service.name)
 
-    def add_unserved(self, service_name: str, row: Row, message: str) -> None:
+    def add_unserved(self, service_name: str, row: MethodRow, message: str) -> None:
         """Reject the calls of a method with UNSUPPORTED and this message, unless ``add`` serves the
         method later. The rejection needs no login."""
         self._index(f"/{service_name}/{row.method}", row)
@@ -128,7 +130,7 @@ class CallTable:
         for server, _ in self._servers:
             server.add_registered_method_handlers(service_name, {row.method: handler})
 
-    def _index(self, path: str, row: Row) -> None:
+    def _index(self, path: str, row: MethodRow) -> None:
         self.rows[path] = row
         if row.http_path:
             self._methods_by_http_path[row.http_path] = path
@@ -165,8 +167,8 @@ class _MethodWrapper:
     def __init__(
         self,
         table: CallTable,
-        service: Service,
-        row: Row,
+        service: ServiceRows,
+        row: MethodRow,
         servicer: object,
         counters: ApiCounters | None,
     ) -> None:

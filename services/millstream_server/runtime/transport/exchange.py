@@ -15,7 +15,7 @@ from millstream_server.runtime.transport.server_call import FindHandler
 from millstream_server.runtime.transport.time_budget import Share
 
 
-class Request(Struct, frozen=True):
+class HttpRequest(Struct, frozen=True):
     """The method, path and headers of a request, and the identity of its sender."""
 
     method: bytes
@@ -55,7 +55,7 @@ class HttpExchange(Protocol):
 
 
 #: Handles one request, in a task that is cancelled when the client disconnects.
-HttpHandler = Callable[[Request, HttpExchange], Coroutine[Any, Any, None]]
+HttpHandler = Callable[[HttpRequest, HttpExchange], Coroutine[Any, Any, None]]
 
 
 class AcceptedConnection(asyncio.BufferedProtocol):
@@ -85,7 +85,7 @@ class Web(Protocol):
     """Handles every request that is not gRPC."""
 
     async def answer(
-        self, find_handler: FindHandler, request: Request, exchange: HttpExchange
+        self, find_handler: FindHandler, request: HttpRequest, exchange: HttpExchange
     ) -> None:
         """Serve one HTTP request. ``find_handler`` looks up the server's gRPC handlers."""
 

@@ -9,7 +9,7 @@ from millstream.transport.header_fields import Fields, encode_fields
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.stream import Stream
 from millstream_server.runtime.transport.client_tasks import start_client_task
-from millstream_server.runtime.transport.exchange import HttpHandler, Request
+from millstream_server.runtime.transport.exchange import HttpHandler, HttpRequest
 from millstream_server.runtime.transport.time_budget import Share
 
 
@@ -23,7 +23,7 @@ class Http2Exchange:
         connection: Connection,
         share: Share,
         end_stream: Callable[[Stream, bytes], None],
-        request: Request,
+        request: HttpRequest,
         handler: HttpHandler,
     ) -> None:
         self._outbox = connection.outbox

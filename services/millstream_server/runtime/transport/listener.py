@@ -60,7 +60,7 @@ def bind_sockets(address: str, kind: socket.SocketKind) -> list[socket.socket]:
     return sockets
 
 
-class Listener:
+class TcpListener:
     """Binds its port in the constructor, and accepts connections between ``start`` and
     ``close``."""
 

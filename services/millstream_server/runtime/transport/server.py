@@ -14,7 +14,7 @@ from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
 from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Web
-from millstream_server.runtime.transport.listener import Listener, TlsContext
+from millstream_server.runtime.transport.listener import TcpListener, TlsContext
 from millstream_server.runtime.transport.peers import identity_of
 from millstream_server.runtime.transport.pending_logins import PendingLogins, Screen
 from millstream_server.runtime.transport.screened_connection import ScreenedConnection
@@ -72,7 +72,7 @@ class Server(grpc.aio.Server):
         self._pending_logins: PendingLogins | None = None
         self._expires: CertificateFilter = lambda names: False
         self._expiries: dict[AcceptedConnection, CertificateExpiry] = {}
-        self._listeners: list[Listener] = []
+        self._listeners: list[TcpListener] = []
         self._connections: dict[AcceptedConnection, None] = {}
         # Set whenever a connection ends.
         self._connection_closed = asyncio.Event()
@@ -115,7 +115,7 @@ class Server(grpc.aio.Server):
         raise NotImplementedError("use add_tls_port")
 
     def _add_port(self, address: str, tls: TlsContext | None) -> int:
-        self._listeners.append(Listener(address, tls, self._on_refused))
+        self._listeners.append(TcpListener(address, tls, self._on_refused))
         return self._listeners[-1].port
 
     async def start(self) -> None:

@@ -37,7 +37,11 @@ from millstream.transport.messages import FirstMessageReader, MessageReader
 from millstream.transport.serial_thread import SerialThread
 from millstream.transport.stream import Stream
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import (
+    AcceptedConnection,
+    HttpHandler,
+    HttpRequest,
+)
 from millstream_server.runtime.transport.forwarding import CLIENT
 from millstream_server.runtime.transport.http2_exchange import Http2Exchange
 from millstream_server.runtime.transport.peers import address_of, identity_of
@@ -239,7 +243,7 @@ class ServerConnection(Connection, AcceptedConnection):
         # can reach this code only over TLS, which rules out DNS rebinding, and can use this content
         # type only after a CORS preflight.
         if self._http_handler is not None and not is_grpc:
-            request = Request(
+            request = HttpRequest(
                 found[b":method"],
                 path,
                 fields,
@@ -320,7 +324,7 @@ class ServerConnection(Connection, AcceptedConnection):
         return self._urgent_share
 
     def _accept_web(
-        self, stream_id: int, request: Request, handler: HttpHandler, end_stream: bool
+        self, stream_id: int, request: HttpRequest, handler: HttpHandler, end_stream: bool
     ) -> None:
         exchange = Http2Exchange(stream_id, self, self._share, self._end_stream, request, handler)
         self.streams[stream_id] = exchange.stream

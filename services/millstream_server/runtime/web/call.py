@@ -12,7 +12,7 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.transport.exchange import HttpExchange, Request
+from millstream_server.runtime.transport.exchange import HttpExchange, HttpRequest
 from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.statuses import Status
@@ -25,7 +25,7 @@ _DISCARD_S = 5.0
 class WebContext(Struct):
     """One HTTP request on a gRPC port, as the handler of a route receives it."""
 
-    request: Request
+    request: HttpRequest
     exchange: HttpExchange
     #: The headers that the response must include.
     fields: Fields

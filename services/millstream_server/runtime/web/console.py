@@ -6,7 +6,7 @@ from pathlib import Path
 from millstream.transport.header_fields import Fields
 from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.rpc.refused_peers import OnRefused
-from millstream_server.runtime.transport.exchange import HttpExchange, Request
+from millstream_server.runtime.transport.exchange import HttpExchange, HttpRequest
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.console_origins import ConsoleOrigins, host_of
 from millstream_server.runtime.web.response import respond_text
@@ -82,13 +82,15 @@ class Console:
         return list(_SECURITY_FIELDS)
 
 
-def authority_of(request: Request) -> str:
+def authority_of(request: HttpRequest) -> str:
     """Return the host and port to which the client addressed a request; empty if it names none."""
     found = dict(request.fields)
     return found.get(b":authority", found.get(b"host", b"")).decode("latin-1")
 
 
-async def _send(file: StaticFile, request: Request, exchange: HttpExchange, fields: Fields) -> None:
+async def _send(
+    file: StaticFile, request: HttpRequest, exchange: HttpExchange, fields: Fields
+) -> None:
     asked = dict(request.fields)
     is_gzipped = accepts_gzip(asked.get(b"accept-encoding", b""))
     chosen = file.gzipped if is_gzipped else file.plain

@@ -6,7 +6,7 @@ and the page can then read the response.
 """
 
 from millstream_protocol.errors import Reason
-from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.console import authority_of
 from millstream_server.runtime.web.console_origins import ConsoleOrigins, host_of
 from millstream_server.runtime.web.routes import HttpError
@@ -15,7 +15,9 @@ from millstream_server.runtime.web.routes import HttpError
 _PRIVATE_SUFFIXES = (".svc", ".cluster.local", ".internal", ".localhost")
 
 
-def reject_foreign_page(request: Request, origins: ConsoleOrigins, *, needs_login: bool) -> None:
+def reject_foreign_page(
+    request: HttpRequest, origins: ConsoleOrigins, *, needs_login: bool
+) -> None:
     """Raise HttpError if a foreign page may have sent the request."""
     fields = dict(request.fields)
     if b"origin" in fields:  # The port has checked it.

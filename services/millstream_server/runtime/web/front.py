@@ -19,7 +19,7 @@ from millstream_server.runtime.transport.exchange import (
     AcceptedConnection,
     HttpExchange,
     HttpHandler,
-    Request,
+    HttpRequest,
 )
 from millstream_server.runtime.transport.pending_logins import PendingLogins
 from millstream_server.runtime.transport.server_call import FindHandler
@@ -32,7 +32,13 @@ from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, RpcResponse, respond_text, respond_whole
-from millstream_server.runtime.web.routes import HttpError, Route, RouteTable, any_request, path_of
+from millstream_server.runtime.web.routes import (
+    HttpError,
+    HttpRoute,
+    RouteTable,
+    any_request,
+    path_of,
+)
 from millstream_server.runtime.web.statuses import Status
 
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
@@ -102,7 +108,7 @@ class WebFront:
         on_refused: OnRefused,
         timeout_s: float = 60.0,
         *,
-        routes: Iterable[Route[WebContext]] = (),
+        routes: Iterable[HttpRoute[WebContext]] = (),
         console: Console | None = None,
     ) -> None:
         """``routes`` are those of other protocols than gRPC-Web and Connect. Clients get
@@ -120,9 +126,9 @@ class WebFront:
         self._routes = RouteTable(
             *routes,
             # Connect's GET is not served, because pages can send it without an origin header.
-            Route(_names_public_method, {b"POST": _call}),
-            Route(is_page, {b"GET": page, b"HEAD": page, b"POST": _call}),
-            Route(any_request, {b"POST": _call}),
+            HttpRoute(_names_public_method, {b"POST": _call}),
+            HttpRoute(is_page, {b"GET": page, b"HEAD": page, b"POST": _call}),
+            HttpRoute(any_request, {b"POST": _call}),
         )
 
     def close(self) -> None:
@@ -145,7 +151,7 @@ class WebFront:
         )
 
     async def answer(
-        self, find_handler: FindHandler, request: Request, exchange: HttpExchange
+        self, find_handler: FindHandler, request: HttpRequest, exchange: HttpExchange
     ) -> None:
         """Check a request's origin and headers, and run the handler of its route."""
         route = self._routes.find(request)
@@ -172,7 +178,7 @@ class WebFront:
             body = b"" if request.method == b"HEAD" else Status.of(rejection.error).connect_error()
             respond_whole(exchange, rejection.http_status, context.fields, JSON, body)
 
-    def _admit(self, request: Request) -> Fields:
+    def _admit(self, request: HttpRequest) -> Fields:
         """Check the origin, and return the headers for every response to this caller. The port's
         own origin is checked too, because any page can obtain it by DNS rebinding. Only
         ``ConsoleOrigins`` makes exceptions, and those need no CORS headers."""
@@ -182,7 +188,7 @@ class WebFront:
                 self._check_is_console(origin.decode("latin-1"), request)
         return cors.response_fields(origins[0]) if origins and origins[0] in self._origins else []
 
-    def _check_is_console(self, origin: str, request: Request) -> None:
+    def _check_is_console(self, origin: str, request: HttpRequest) -> None:
         message = f"the origin {origin!r} is not in cors.allowed.origins"
         if self._console is None:
             raise HttpError(403, Reason.PERMISSION_DENIED, message)
@@ -190,11 +196,11 @@ class WebFront:
             raise HttpError(403, Reason.PERMISSION_DENIED, f"{message} or console.origins")
 
 
-def _names_public_method(request: Request) -> bool:
+def _names_public_method(request: HttpRequest) -> bool:
     return is_public(request.path.decode("latin-1"))
 
 
-def _is_page_load(request: Request) -> bool:
+def _is_page_load(request: HttpRequest) -> bool:
     return path_of(request) in _PAGE_LOAD
 
 

@@ -19,7 +19,11 @@ from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
 from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
 from millstream_server.runtime.transport.client_tasks import start_client_task
-from millstream_server.runtime.transport.exchange import AcceptedConnection, HttpHandler, Request
+from millstream_server.runtime.transport.exchange import (
+    AcceptedConnection,
+    HttpHandler,
+    HttpRequest,
+)
 from millstream_server.runtime.transport.peers import address_of, identity_of
 from millstream_server.runtime.transport.pending_logins import (
     CLOSED,
@@ -200,7 +204,7 @@ class Http1Connection(AcceptedConnection):
         # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))
-        request = Request(head.method, head.target, fields, self._peer, identity)
+        request = HttpRequest(head.method, head.target, fields, self._peer, identity)
         if self._pending_login is None:
             self._accept(request)
         elif list_bytes(fields) > HEADER_LIST_BYTES_MAX:
@@ -213,7 +217,7 @@ class Http1Connection(AcceptedConnection):
             self._transport.pause_reading()
             self._start(self._screen(self._pending_login, request))
 
-    async def _screen(self, pending_login: PendingLogin, request: Request) -> None:
+    async def _screen(self, pending_login: PendingLogin, request: HttpRequest) -> None:
         try:
             anonymous = await pending_login.screen(request.method, request.path, request.fields)
         except Exception:
@@ -228,7 +232,7 @@ class Http1Connection(AcceptedConnection):
         self._accept(request)
         self._parse_deferred()
 
-    def _accept(self, request: Request) -> None:
+    def _accept(self, request: HttpRequest) -> None:
         self._body = BodyReader(request.bytes_max(self._limits))
         self._start(self._serve(request))
 
@@ -237,7 +241,7 @@ class Http1Connection(AcceptedConnection):
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _serve(self, request: Request) -> None:
+    async def _serve(self, request: HttpRequest) -> None:
         await self._writable.wait()  # responses that are not read must not pile up
         try:
             await self._handler(request, self)

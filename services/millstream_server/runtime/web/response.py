@@ -6,7 +6,7 @@ from http import HTTPStatus
 import grpc
 
 from millstream.transport.header_fields import Fields
-from millstream_server.runtime.transport.exchange import HttpExchange, Request
+from millstream_server.runtime.transport.exchange import HttpExchange, HttpRequest
 from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
 
@@ -30,7 +30,7 @@ def respond_whole(
 
 
 def respond_text(
-    request: Request, exchange: HttpExchange, status: int, fields: Fields, sentence: str
+    request: HttpRequest, exchange: HttpExchange, status: int, fields: Fields, sentence: str
 ) -> None:
     """Send a sentence for a person to read in a browser."""
     body = f"{sentence}\n".encode()

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.transport.exchange import HttpRequest
 
 # The object through which a port's handlers read a request and respond to it.
 _Context = TypeVar("_Context")
@@ -20,11 +20,11 @@ class HttpError(Exception):
         self.error = ServiceError(reason, message)
 
 
-class Route(Struct, Generic[_Context], frozen=True):
+class HttpRoute(Struct, Generic[_Context], frozen=True):
     """One row of a route table."""
 
     #: A path without a query, or a function that recognizes the route's requests.
-    match: str | Callable[[Request], bool]
+    match: str | Callable[[HttpRequest], bool]
     #: By HTTP method. The port responds to other methods with 405.
     handlers: Mapping[bytes, Callable[[_Context], Awaitable[None]]]
     #: Sends and reports an error, if the route's protocol does not use the port's format for it.
@@ -34,24 +34,24 @@ class Route(Struct, Generic[_Context], frozen=True):
 class RouteTable(Generic[_Context]):
     """Selects the route with the request's path, or else the first route that recognizes it."""
 
-    def __init__(self, *routes: Route[_Context]) -> None:
+    def __init__(self, *routes: HttpRoute[_Context]) -> None:
         """The last route must match ``any_request``."""
         assert routes[-1].match is any_request
         self._by_path = {route.match: route for route in routes if isinstance(route.match, str)}
         self._others = [(route.match, route) for route in routes if callable(route.match)]
 
-    def find(self, request: Request) -> Route[_Context]:
+    def find(self, request: HttpRequest) -> HttpRoute[_Context]:
         """Return the route of a request."""
         return self._by_path.get(path_of(request)) or next(
             route for matches, route in self._others if matches(request)
         )
 
 
-def any_request(request: Request) -> bool:
+def any_request(request: HttpRequest) -> bool:
     """Match every request."""
     return True
 
 
-def path_of(request: Request) -> str:
+def path_of(request: HttpRequest) -> str:
     """Return the path of a request, without its query."""
     return request.path.partition(b"?")[0].decode("latin-1")

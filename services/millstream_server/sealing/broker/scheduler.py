@@ -30,7 +30,7 @@ from millstream_server.sealing.broker.rules import (
     TailWatcher,
     free_bytes_min,
 )
-from millstream_server.storage.log.log_sealer import Backlog, SealPlan
+from millstream_server.storage.log.log_sealer import SealPlan, UnsealedBacklog
 from millstream_server.storage.model.errors import (
     DiskFullError,
     LogChangedError,
@@ -206,7 +206,7 @@ class SealingScheduler:
             return True
         return queued > RewriteKind.SEAL and log.sealer.backlog().rolled_bytes > 0
 
-    def _should_roll(self, watched: _WatchedReplica, backlog: Backlog) -> bool:
+    def _should_roll(self, watched: _WatchedReplica, backlog: UnsealedBacklog) -> bool:
         """While rolled segments wait, the active one grows, so a backlog yields large files. But a
         roll also advances the recovery point, which may be all that they wait for."""
         config = self._context.config

@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.sealing.columns.cells import Cell
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.notes import (
     IRREGULAR_NOTE,
     NO_NOTE,
@@ -21,7 +21,7 @@ from millstream_server.sealing.columns.notes import (
     spelled,
     split_cell,
 )
-from millstream_server.sealing.columns.schema import NOTES, Column
+from millstream_server.sealing.columns.schema import NOTES, FieldColumn
 from millstream_server.sealing.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 
 _TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
@@ -30,18 +30,18 @@ _NOTES_MAX = 256
 _decode_notes = msgspec.json.Decoder(dict[str, Note]).decode
 
 
-def arrow_fields(columns: Sequence[Column]) -> list[pa.Field]:
+def arrow_fields(columns: Sequence[FieldColumn]) -> list[pa.Field]:
     """Return the part of a file's schema that stores these columns."""
     fields = [pa.field(column.name, _TYPES[column.kind]) for column in columns]
     return [*fields, pa.field(NOTES, pa.string())] if columns else []
 
 
-def stored_names(columns: Sequence[Column]) -> list[str]:
+def stored_names(columns: Sequence[FieldColumn]) -> list[str]:
     """Return the names of the arrays that ``from_arrow`` needs."""
     return [*(column.name for column in columns), NOTES] if columns else []
 
 
-def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
+def to_arrow(columns: Sequence[FieldColumn], table: FieldTable) -> list[pa.Array]:
     """Return an array for each of the ``arrow_fields``."""
     arrays = []
     noted = {}
@@ -62,7 +62,7 @@ def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
 
 
 def from_arrow(
-    columns: Sequence[Column], stored: pa.Table, as_numbers: Collection[str] = ()
+    columns: Sequence[FieldColumn], stored: pa.Table, as_numbers: Collection[str] = ()
 ) -> FieldTable:
     """Return the cells of any of a file's columns. The fields ``as_numbers`` may use
     ``FieldTable.numbers``, which saves spelling each distinct number."""
@@ -100,10 +100,10 @@ def from_arrow(
 
 
 def converted(
-    old: Sequence[Column],
+    old: Sequence[FieldColumn],
     stored: pa.Table,
-    new: Sequence[Column],
-    lines: Callable[[], Lines],
+    new: Sequence[FieldColumn],
+    lines: Callable[[], RawLines],
 ) -> list[pa.Array]:
     """Return the arrays of a row group for other columns. Its lines are parsed only for the fields
     that had no column of the same type."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
-from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
 
 if TYPE_CHECKING:  # The broker parses queries, and must not import numpy.
@@ -25,12 +25,12 @@ _TEXT_LENGTH_MAX = 256
 _TEXTS_MAX = 8
 
 
-class Readings(msgspec.Struct, frozen=True, array_like=True):
+class CellReadings(msgspec.Struct, frozen=True, array_like=True):
     """A cell in its general form."""
 
     #: The value under which the line is counted. For a known level, this is its usual name.
     value: str | None
-    #: The distinct results of ``Field.texts``, sorted.
+    #: The distinct results of ``LineField.texts``, sorted.
     texts: tuple[str, ...]
     exists: bool
 
@@ -44,10 +44,10 @@ class Irregular(Enum):
 #: The line must be parsed, for example because the field is an array or a long text.
 IRREGULAR: Final = Irregular.IRREGULAR
 #: None stands for a missing field, and a text for a field with only this value.
-Cell = str | None | Readings | Irregular
+Cell = str | None | CellReadings | Irregular
 
 
-class Verdict(NamedTuple):
+class MatchVerdict(NamedTuple):
     """The entries of a table that certainly match, and those that may. The latter include the
     former."""
 
@@ -55,17 +55,17 @@ class Verdict(NamedTuple):
     possible: Mask
 
 
-class Table(Protocol):
+class CellTable(Protocol):
     """Cells on which a query can be evaluated. An entry stands for one line, or for several."""
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the entries whose lines have an accepted cell."""
 
-    def undecided(self) -> Verdict:
+    def undecided(self) -> MatchVerdict:
         """Return the verdict that any entry may match."""
 
 
-def cell_of(field: Field, line: Line) -> Cell:
+def cell_of(field: LineField, line: ParsedLine) -> Cell:
     """Return the parser's results for a field."""
     if line.is_too_deep:  # A scan reports such a line when it parses it.
         return IRREGULAR
@@ -78,7 +78,7 @@ def cell_of(field: Field, line: Line) -> Cell:
     if field.is_level and rank is None and shown and rank_of(shown[0]) is not None:
         return IRREGULAR
     value = str(shown[0]) if shown else None
-    return as_cell(Readings(value, tuple(sorted(texts)), field.exists(line)))
+    return as_cell(CellReadings(value, tuple(sorted(texts)), field.exists(line)))
 
 
 def fits_cell(text: str) -> bool:
@@ -86,13 +86,13 @@ def fits_cell(text: str) -> bool:
     return len(text) <= _TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text
 
 
-def as_readings(cell: str | Readings | None) -> Readings:
+def as_readings(cell: str | CellReadings | None) -> CellReadings:
     """Return the general form of a cell."""
     if cell is None:
-        return Readings(None, (), False)
-    return Readings(cell, (cell,), True) if isinstance(cell, str) else cell
+        return CellReadings(None, (), False)
+    return CellReadings(cell, (cell,), True) if isinstance(cell, str) else cell
 
 
-def as_cell(readings: Readings) -> Cell:
+def as_cell(readings: CellReadings) -> Cell:
     """Return the shortest form of a cell."""
     return readings.value if readings == as_readings(readings.value) else readings

@@ -15,9 +15,9 @@ import numpy as np
 
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.sealing.columns.cells import IRREGULAR, as_readings
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.notes import kind_of
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS, Column, Kind, columns_for
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn, Kind, columns_for
 from millstream_server.sealing.columns.table import Cells
 
 _NAME_SAMPLE_LINES = 128
@@ -38,7 +38,7 @@ _NO_CANDIDATES = {*STANDARD_FIELDS, "time", "message", "exception", "pid", "trac
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
-def choose_columns(lines: Lines, reserved: Collection[str]) -> list[Column]:
+def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColumn]:
     """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
     candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
     table = extract(candidates, _sample(lines, _VALUE_SAMPLE_LINES))
@@ -52,16 +52,16 @@ def choose_columns(lines: Lines, reserved: Collection[str]) -> list[Column]:
     return columns_for(kinds, reserved)
 
 
-def _sample(lines: Lines, size: int) -> Lines:
+def _sample(lines: RawLines, size: int) -> RawLines:
     """Return evenly spread lines. A fixed step would miss most kinds of lines in a periodic log."""
     values, headers = lines
     if len(values) <= size:
         return lines
     rows = sorted({int(step * _GOLDEN_RATIO % 1 * len(values)) for step in range(size)})
-    return Lines([values[row] for row in rows], headers and [headers[row] for row in rows])
+    return RawLines([values[row] for row in rows], headers and [headers[row] for row in rows])
 
 
-def _frequent_names(lines: Lines) -> list[str]:
+def _frequent_names(lines: RawLines) -> list[str]:
     counts: Counter[str] = Counter()
     for line in map(lines.line, filterfalse(lines.is_huge, range(len(lines.values)))):
         names = line.names()

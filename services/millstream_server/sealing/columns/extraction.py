@@ -16,19 +16,19 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.logs.line.fields import ZERO_IDS, Field, Line
-from millstream_server.logs.line.formats.json_object import Number
+from millstream_server.logs.line.fields import ZERO_IDS, LineField, ParsedLine
+from millstream_server.logs.line.formats.json_object import JsonNumber
 from millstream_server.logs.line.streams import Headers, without_mark
 from millstream_server.sealing.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
 from millstream_server.sealing.columns.origins import (
-    Origins,
+    RowOrigins,
     label_fields,
     line_fields,
     with_labels,
 )
-from millstream_server.sealing.columns.shapes.objects import Objects
+from millstream_server.sealing.columns.shapes.objects import JsonObjects
 from millstream_server.sealing.columns.shapes.plain_json import plain_objects
-from millstream_server.sealing.columns.shapes.shape import Shape, shapes_of
+from millstream_server.sealing.columns.shapes.shape import LineShape, shapes_of
 from millstream_server.sealing.columns.table import Cells, FieldTable, Integers
 
 # A longer value is rarely a log line, and may take seconds to parse. Its cells may be irregular.
@@ -38,10 +38,10 @@ _BLOCK_LINES = 1536
 # Each dot in a name doubles the number of places that may hold the field, and each place takes
 # memory for a whole block.
 _DEPTH_MAX = 8
-_SCALARS = {str, int, Number}
+_SCALARS = {str, int, JsonNumber}
 
 
-class Lines(NamedTuple):
+class RawLines(NamedTuple):
     """The values of some records, and their headers if they have any."""
 
     values: Sequence[bytes | None]
@@ -51,24 +51,24 @@ class Lines(NamedTuple):
         """True if parsing a line is left to the searches that need it."""
         return len(self.values[row] or b"") > _HUGE_BYTES
 
-    def line(self, row: int) -> Line:
+    def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
-        return Line("", None, self.values[row], self.headers[row] if self.headers else ())
+        return ParsedLine("", None, self.values[row], self.headers[row] if self.headers else ())
 
 
 def extract(
     fields: Sequence[str],
-    lines: Lines,
+    lines: RawLines,
     *,
     only_plain_json: bool = False,
-    on_plain_json: Callable[[Integers, Objects], None] | None = None,
+    on_plain_json: Callable[[Integers, JsonObjects], None] | None = None,
 ) -> FieldTable:
     """Return a column for each of these fields that can have one. With
     ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells.
     ``on_plain_json`` receives the rows and the objects of the lines that can."""
     row_count = len(lines.values)
     names = [name for name in dict.fromkeys(line_fields(fields)) if name.count(".") < _DEPTH_MAX]
-    wanted = [field for field in map(Field, names) if field.is_only_found_by_name]
+    wanted = [field for field in map(LineField, names) if field.is_only_found_by_name]
     header_codes, header_lists = _distinct_headers(lines)
     builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
     others = []
@@ -76,7 +76,7 @@ def extract(
         values = [value or b"" for value in lines.values[rows[0] : rows[-1] + 1]]
         objects, plain = plain_objects(wanted, values, needs_other_members=bool(on_plain_json))
         if len(plain):
-            shape = Shape(None, rows[plain], [objects])
+            shape = LineShape(None, rows[plain], [objects])
             parsed = _ParsedLines(lines)
             for builder in builders:
                 builder.add(shape, parsed.__getitem__)
@@ -92,7 +92,7 @@ def extract(
                 builder.add(shape, block.__getitem__)
     table = FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
     if labels := label_fields(fields):
-        return with_labels(table, labels, Origins.of(row_count, lines.headers).cells)
+        return with_labels(table, labels, RowOrigins.of(row_count, lines.headers).cells)
     return table
 
 
@@ -100,7 +100,7 @@ def _blocks(rows: NDArray[np.intp]) -> list[NDArray[np.intp]]:
     return np.array_split(rows, len(rows) // _BLOCK_LINES or 1) if len(rows) else []
 
 
-def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
+def _distinct_headers(lines: RawLines) -> tuple[Integers, list[Headers]]:
     """Return a code for the headers of each row, and the headers for each code."""
     rows = lines.headers or [()]
     if rows.count(rows[0]) == len(rows):
@@ -110,13 +110,13 @@ def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
     return np.array(row_codes), list(codes)
 
 
-class _ParsedLines(dict[int, Line]):
+class _ParsedLines(dict[int, ParsedLine]):
     """Parses each row on its first use."""
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: RawLines) -> None:
         self._lines = lines
 
-    def __missing__(self, row: int) -> Line:
+    def __missing__(self, row: int) -> ParsedLine:
         return self.setdefault(row, self._lines.line(row))
 
 
@@ -135,7 +135,9 @@ class _ParserResults:
 class _ColumnBuilder:
     """Collects the cells of one field, shape by shape."""
 
-    def __init__(self, field: Field, header_codes: Integers, header_lists: list[Headers]) -> None:
+    def __init__(
+        self, field: LineField, header_codes: Integers, header_lists: list[Headers]
+    ) -> None:
         self.field = field
         # These values do not count as existing, or may equal a JSON constant beside them.
         self._special = {ZERO_IDS.get(field.name), "null", "true", "false"}
@@ -154,7 +156,7 @@ class _ColumnBuilder:
     def cells(self) -> Cells:
         return Cells(self._codes, list(self._distinct))
 
-    def add(self, shape: Shape, line_at: Callable[[int], Line]) -> None:
+    def add(self, shape: LineShape, line_at: Callable[[int], ParsedLine]) -> None:
         """Fill the rows of a shape."""
         rows = shape.rows
         inputs = shape.inputs(self.field)

@@ -16,7 +16,7 @@ from millstream_server.logs.line.fine_time import NANOS_PER_MS, finer_digits, na
 from millstream_server.logs.line.formats.times import parse_time_ns
 from millstream_server.logs.line.line_time import TIME_KEYS
 from millstream_server.logs.line.streams import Headers, pushed_nanos
-from millstream_server.sealing.columns.shapes.objects import Objects
+from millstream_server.sealing.columns.shapes.objects import JsonObjects
 from millstream_server.sealing.columns.table import Integers
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
@@ -38,7 +38,7 @@ class NanosColumn:
         self._timestamps_ms = timestamps_ms
         self._nanos = np.full(len(values), _UNKNOWN, np.int32)
 
-    def add(self, rows: Integers, objects: Objects) -> None:
+    def add(self, rows: Integers, objects: JsonObjects) -> None:
         """Take the times of some rows that are plain JSON."""
         key = next((key for key in TIME_KEYS if key in objects.keys), None)
         times_ns = None if key is None else _uniform_times_ns(objects.values(key))

@@ -10,7 +10,13 @@ import re
 
 import msgspec
 
-from millstream_server.sealing.columns.cells import IRREGULAR, Cell, Readings, as_cell, as_readings
+from millstream_server.sealing.columns.cells import (
+    IRREGULAR,
+    Cell,
+    CellReadings,
+    as_cell,
+    as_readings,
+)
 from millstream_server.sealing.columns.schema import Kind
 
 Value = str | int | float | None
@@ -72,7 +78,7 @@ def joined_cell(value: Value, note: Note) -> Cell:
     plain = as_readings(spelled(value, note.decimals) if note.text is None else note.text)
     texts = note.also if note.derived else tuple(sorted(plain.texts + note.also))
     exists = plain.exists if note.exists is None else note.exists
-    return as_cell(Readings(plain.value, texts, exists))
+    return as_cell(CellReadings(plain.value, texts, exists))
 
 
 def spelled(value: Value, decimals: int | None = None) -> str | None:

@@ -29,7 +29,7 @@ _NO_HOST = ""
 _PREFIXES = (streams.LABEL_PREFIX, streams.LABEL_OR_METADATA_PREFIX, PUSHED_FIELD)
 
 
-class Origin(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
+class LineOrigin(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
     """The origin of some lines."""
 
     #: None if the lines were not pushed.
@@ -54,24 +54,24 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
         return (metadata[name] or IRREGULAR) if name in metadata else None
 
 
-class Origins(NamedTuple):
+class RowOrigins(NamedTuple):
     """The origins of some rows."""
 
     #: For each row, an index in ``distinct``.
     codes: Integers
-    distinct: Sequence[Origin]
+    distinct: Sequence[LineOrigin]
     #: The cells of ``distinct`` for recent fields. The row groups of a file share them.
     cached: dict[str, Cells]
 
     @classmethod
-    def of(cls, row_count: int, headers: Sequence[Headers] | None) -> "Origins":
+    def of(cls, row_count: int, headers: Sequence[Headers] | None) -> "RowOrigins":
         """Return the origins of rows with these headers."""
-        numbers: dict[Origin, int] = {}
+        numbers: dict[LineOrigin, int] = {}
 
         @cache
         def number_of(pushed: Headers | None, metadata: Pairs, level: str) -> int:
             labels = None if pushed is None else tuple(streams.pushed_labels(pushed, level).items())
-            return numbers.setdefault(Origin(labels, metadata), len(numbers))
+            return numbers.setdefault(LineOrigin(labels, metadata), len(numbers))
 
         @cache
         def kept(metadata: Headers) -> tuple[Pairs, str]:
@@ -87,7 +87,7 @@ class Origins(NamedTuple):
         return cls(np.broadcast_to(codes, row_count), list(numbers), {})
 
     def cells(self, field: str) -> Cells:
-        """Return ``Origin.cell`` for each row."""
+        """Return ``LineOrigin.cell`` for each row."""
         if field not in self.cached:
             if len(self.cached) >= _CACHED_FIELDS_MAX:
                 self.cached.clear()

@@ -18,7 +18,7 @@ STANDARD_FIELDS = ("level", "service", "host")
 NOTES = "field_notes"
 
 
-class Column(msgspec.Struct, frozen=True):
+class FieldColumn(msgspec.Struct, frozen=True):
     """The column of one field."""
 
     #: The name in queries.
@@ -28,7 +28,7 @@ class Column(msgspec.Struct, frozen=True):
     kind: Kind
 
 
-def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[Column]:
+def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[FieldColumn]:
     """Return columns for the standard fields, and for the first of these fields that fit.
 
     SQL engines ignore the case of names, and read a dot as a path. A name therefore has only
@@ -37,7 +37,7 @@ def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[Co
     others = (field for field in kinds if field not in STANDARD_FIELDS)
     chosen = islice(others, COLUMNS_MAX - len(STANDARD_FIELDS))
     reserved = {NOTES, *map(str.lower, reserved)}
-    columns: dict[str, Column] = {}
+    columns: dict[str, FieldColumn] = {}
     # A field whose name is already safe keeps it.
     for field in (*STANDARD_FIELDS, *sorted(chosen, key=lambda name: (_safe(name) != name, name))):
         name = _safe(field)
@@ -45,13 +45,15 @@ def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[Co
             name = f"field_{name}"
         while name in columns or name in reserved:
             name += f"_{crc32(field.encode()):08x}"
-        columns[name] = Column(field, name, "text" if field in STANDARD_FIELDS else kinds[field])
+        columns[name] = FieldColumn(
+            field, name, "text" if field in STANDARD_FIELDS else kinds[field]
+        )
     return list(columns.values())
 
 
 def merged_columns(
-    files: Sequence[tuple[Sequence[Column], int]], reserved: Collection[str]
-) -> list[Column]:
+    files: Sequence[tuple[Sequence[FieldColumn], int]], reserved: Collection[str]
+) -> list[FieldColumn]:
     """Return the columns for a merge of files, given the columns and the row count of each.
 
     A column remains if a quarter of the rows have it, because the other rows must be parsed again

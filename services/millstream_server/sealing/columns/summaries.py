@@ -15,7 +15,7 @@ import msgspec
 import numpy as np
 
 from millstream_server.logs.line.version import PARSER_VERSION
-from millstream_server.sealing.columns.cells import IRREGULAR, Cell, Readings, Verdict
+from millstream_server.sealing.columns.cells import IRREGULAR, Cell, CellReadings, MatchVerdict
 from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
 
 _LAYOUT_VERSION = 1
@@ -99,7 +99,7 @@ def _encoded_counts(
 
 
 class ValueSummaries:
-    """A ``Table`` with an entry for each row group, which is certain if all its rows match."""
+    """A ``CellTable`` with an entry for each row group, which is certain if all its rows match."""
 
     def __init__(self, sections: Sequence[bytes]) -> None:
         self._sections = sections
@@ -110,7 +110,7 @@ class ValueSummaries:
     def _groups(self) -> list[dict[str, msgspec.Raw]]:
         return list(map(_decode_fields, self._sections))
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the row groups in which all cells are accepted, and those in which any may be."""
         if field not in self._columns:
             if not any(field in group for group in self._groups):
@@ -122,11 +122,11 @@ class ValueSummaries:
             self._columns[field] = Cells.of(list(chain(*lists))), _starts(map(len, lists))
         cells, starts = self._columns[field]
         certain, possible = cells.test(accepts)
-        return Verdict(
+        return MatchVerdict(
             np.logical_and.reduceat(certain, starts), np.logical_or.reduceat(possible, starts)
         )
 
-    def undecided(self) -> Verdict:
+    def undecided(self) -> MatchVerdict:
         """Return the verdict that any row group may match."""
         return FieldTable(len(self._sections), {}).undecided()
 

@@ -13,9 +13,9 @@ from numpy.typing import NDArray
 from millstream_server.sealing.columns.cells import (
     IRREGULAR,
     Cell,
+    CellReadings,
     Mask,
-    Readings,
-    Verdict,
+    MatchVerdict,
     as_readings,
 )
 
@@ -47,12 +47,12 @@ class Cells(NamedTuple):
         """Return the rows whose lines must be parsed."""
         return self._rows_with([cell is IRREGULAR for cell in self.distinct])
 
-    def test(self, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the rows with an accepted cell."""
         certain = self._rows_with(
             [cell is not IRREGULAR and accepts(as_readings(cell)) for cell in self.distinct]
         )
-        return Verdict(certain, certain | self.irregular())
+        return MatchVerdict(certain, certain | self.irregular())
 
     def _rows_with(self, is_chosen: list[bool]) -> Mask:
         if sum(is_chosen) > _COMPARISONS_MAX:
@@ -64,7 +64,7 @@ class Cells(NamedTuple):
 
 
 class FieldTable(NamedTuple):
-    """A ``Table`` with a column for some fields."""
+    """A ``CellTable`` with a column for some fields."""
 
     row_count: int
     columns: Mapping[str, Cells]
@@ -75,13 +75,13 @@ class FieldTable(NamedTuple):
         """Return the cells of any field. Without a column, they are all irregular."""
         return self.columns.get(field) or Cells(np.zeros(self.row_count, np.uint8), [IRREGULAR])
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the rows with an accepted cell."""
         return self.cells(field).test(accepts)
 
-    def undecided(self) -> Verdict:
+    def undecided(self) -> MatchVerdict:
         """Return the verdict that any row may match."""
-        return Verdict(np.zeros(self.row_count, bool), np.ones(self.row_count, bool))
+        return MatchVerdict(np.zeros(self.row_count, bool), np.ones(self.row_count, bool))
 
 
 def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, Integers]:

@@ -1,7 +1,7 @@
 """Reads an archived file from the broker's block cache, without ever waiting for the network.
 
 A job receives the ranges of a file that are cached. If it needs others, it returns them as
-``Missing``. The broker downloads them, and runs the job again.
+``MissingRanges``. The broker downloads them, and runs the job again.
 """
 
 from bisect import bisect_right
@@ -28,7 +28,7 @@ class RemoteFile(Struct, frozen=True):
     size_bytes: int
 
 
-class Extent(Struct, frozen=True, array_like=True, gc=False):
+class CachedExtent(Struct, frozen=True, array_like=True, gc=False):
     """A downloaded range. It is a file of the cache or, if the cache has no space, ``data``."""
 
     position: int
@@ -42,10 +42,10 @@ class CachedRanges(Struct, frozen=True):
     """The downloaded ranges of a file, in order. They do not overlap."""
 
     file: RemoteFile
-    extents: tuple[Extent, ...]
+    extents: tuple[CachedExtent, ...]
 
 
-class Missing(Struct, frozen=True):
+class MissingRanges(Struct, frozen=True):
     """Ranges that must be downloaded."""
 
     file: RemoteFile
@@ -60,7 +60,7 @@ class NotCachedError(Exception):
     """A read must be retried after a download. This is no OSError, which would mean that the file
     itself is unusable."""
 
-    def __init__(self, missing: Missing) -> None:
+    def __init__(self, missing: MissingRanges) -> None:
         super().__init__(f"parts of {missing.file.key} have not been downloaded")
         self.missing = missing
 
@@ -81,7 +81,7 @@ class CachedFile:
         """Read up to ``length`` verified bytes; fewer only at the end."""
         extents = self._covering(position, length)
         if extents is None:
-            raise NotCachedError(Missing(self._file, ((position, length),), is_index=True))
+            raise NotCachedError(MissingRanges(self._file, ((position, length),), is_index=True))
         return b"".join(
             self._read(extent, max(position, extent.position), min(position + length, extent.end))
             for extent in extents
@@ -90,9 +90,9 @@ class CachedFile:
     def require(self, ranges: Iterable[Range], *, is_index: bool) -> None:
         """Raise one NotCachedError for all the ranges that are not cached."""
         if absent := tuple(wanted for wanted in ranges if self._covering(*wanted) is None):
-            raise NotCachedError(Missing(self._file, absent, is_index))
+            raise NotCachedError(MissingRanges(self._file, absent, is_index))
 
-    def _covering(self, position: int, length: int) -> tuple[Extent, ...] | None:
+    def _covering(self, position: int, length: int) -> tuple[CachedExtent, ...] | None:
         extents = self._extents
         end = min(position + length, self.size())
         first = last = bisect_right(extents, position, key=attrgetter("end"))
@@ -103,7 +103,7 @@ class CachedFile:
             last += 1
         return extents[first:last]
 
-    def _read(self, extent: Extent, position: int, end: int) -> bytes:
+    def _read(self, extent: CachedExtent, position: int, end: int) -> bytes:
         """Read a part of one extent. A file of the cache is verified in whole blocks."""
         start = position - extent.position
         length = end - position
@@ -118,7 +118,7 @@ class CachedFile:
                 return data[skipped : skipped + length]
         whole = (extent.position, extent.end - extent.position)
         raise NotCachedError(
-            Missing(self._file, (whole,), is_index=False, unreadable=(extent.path,))
+            MissingRanges(self._file, (whole,), is_index=False, unreadable=(extent.path,))
         )
 
 

@@ -9,7 +9,7 @@ from enum import Enum
 from msgspec import Struct, msgpack
 
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
-from millstream_server.sealing.format.cached import CachedRanges, Missing, Range
+from millstream_server.sealing.format.cached import CachedRanges, MissingRanges, Range
 from millstream_server.storage.model.aborted import AbortedTransaction
 
 
@@ -139,7 +139,7 @@ class DivideJob(Struct, frozen=True, tag=True):
     log_append_time: bool
 
 
-class Piece(Struct, frozen=True, array_like=True, gc=False):
+class SegmentPiece(Struct, frozen=True, array_like=True, gc=False):
     """Batches of an archived segment that are downloaded together: about a row group."""
 
     base_offset: int
@@ -153,7 +153,7 @@ class Piece(Struct, frozen=True, array_like=True, gc=False):
 class Divided(Struct, frozen=True, tag=True):
     """Pieces that cover exactly the offsets of a segment."""
 
-    pieces: tuple[Piece, ...]
+    pieces: tuple[SegmentPiece, ...]
 
 
 class FillPieceJob(Struct, frozen=True, tag=True):
@@ -161,7 +161,7 @@ class FillPieceJob(Struct, frozen=True, tag=True):
 
     outline: CachedRanges
     parquet: CachedRanges
-    piece: Piece
+    piece: SegmentPiece
     offset: int
     # The local log's start. After an unclean election, the archive may have other records above it.
     end_offset: int
@@ -171,7 +171,7 @@ class FillPieceJob(Struct, frozen=True, tag=True):
 class NotCached(Struct, frozen=True, tag=True):
     """The job must run again after a download."""
 
-    missing: Missing
+    missing: MissingRanges
 
 
 class VerifyJob(Struct, frozen=True, tag=True):

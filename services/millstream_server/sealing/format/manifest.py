@@ -83,7 +83,7 @@ class RowGroup(Struct, frozen=True):
         return "headers" in self.used_columns or "headers_bytes" in self.used_columns
 
 
-class Undecodable(Struct, frozen=True):
+class UndecodableBatch(Struct, frozen=True):
     """A committed batch that has no rows, because its producer sent an invalid payload."""
 
     base_offset: int
@@ -97,7 +97,7 @@ class ParquetManifest(Struct, frozen=True):
     """The description of a Parquet file."""
 
     groups: tuple[RowGroup, ...]
-    undecodable: tuple[Undecodable, ...]
+    undecodable: tuple[UndecodableBatch, ...]
     # The version of the line parser that derived the field columns and the nanoseconds.
     parser_version: int
 

@@ -59,7 +59,7 @@ class SearchIndex:
         """True if a rebuilt index would rule out more. Lookups are correct either way."""
         return not (self.has_current_normalization and self.has_current_unicode)
 
-    def has_disguises(self, group: int) -> bool:
+    def has_escapes(self, group: int) -> bool:
         """False if a scan of the row group need not look for escapes."""
         return self._has_escapes[group] or not self.has_current_normalization
 
@@ -85,7 +85,7 @@ class SearchIndex:
             return None
         stripes = [self.stripe(number) for number in range(STRIPES)]
         return [
-            Bitmap(b"".join([stripe[start:end] for stripe in stripes]), self.has_disguises(group))
+            Bitmap(b"".join([stripe[start:end] for stripe in stripes]), self.has_escapes(group))
             for group, (start, end) in enumerate(pairwise(self.slice_starts))
         ]
 

@@ -12,7 +12,7 @@ from msgspec import json, msgpack
 
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.sealing.columns.schema import Column
+from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.summaries import SUMMARY_VERSION
 from millstream_server.sealing.index.layout import Bitmap, Section
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
@@ -41,7 +41,7 @@ class IndexParts(NamedTuple):
     summaries: Sequence[Summaries] | None = None
 
 
-def footer_metadata(columns: Sequence[Column]) -> dict[bytes, bytes]:
+def footer_metadata(columns: Sequence[FieldColumn]) -> dict[bytes, bytes]:
     """Return the key-value metadata for a Parquet file with these field columns."""
     return {
         b"millstream.parser_version": b"%d" % PARSER_VERSION,
@@ -49,12 +49,12 @@ def footer_metadata(columns: Sequence[Column]) -> dict[bytes, bytes]:
     }
 
 
-def field_columns(sealed: SealedFile) -> list[Column] | None:
+def field_columns(sealed: SealedFile) -> list[FieldColumn] | None:
     """Return a file's field columns, or None if another version of the parser derived them and the
     nanoseconds."""
     if sealed.manifest.parser_version != PARSER_VERSION:
         return None
-    return json.decode(sealed.metadata[_COLUMNS_KEY], type=list[Column])
+    return json.decode(sealed.metadata[_COLUMNS_KEY], type=list[FieldColumn])
 
 
 def index_file(

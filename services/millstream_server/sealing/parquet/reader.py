@@ -40,7 +40,7 @@ _MANIFEST_GROWTH = 3
 _FOOTER_GROWTH = 10
 
 
-class Recent(Generic[T]):
+class LruCache(Generic[T]):
     """The most recently used values, up to a total size."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -95,9 +95,9 @@ class ReadCache:
     content and hold no descriptor, so they are never stale and never occupy disk space."""
 
     def __init__(self, footer_bytes: int = 64 * _MIB, row_bytes: int = 32 * _MIB) -> None:
-        self.manifests: Recent[ParquetManifest] = Recent(footer_bytes // 4)
-        self.footers: Recent[_Footer] = Recent(footer_bytes)
-        self.rows: Recent[Rows] = Recent(row_bytes)
+        self.manifests: LruCache[ParquetManifest] = LruCache(footer_bytes // 4)
+        self.footers: LruCache[_Footer] = LruCache(footer_bytes)
+        self.rows: LruCache[Rows] = LruCache(row_bytes)
 
 
 class SealedFile:

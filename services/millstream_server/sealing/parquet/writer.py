@@ -16,7 +16,7 @@ from millstream_server.sealing.format.manifest import (
     CorruptFileError,
     ParquetManifest,
     RowGroup,
-    Undecodable,
+    UndecodableBatch,
     encode_tail,
     read_exactly,
 )
@@ -106,7 +106,7 @@ class SealedFileWriter:
         self._copied[len(self._groups)] = source.group_entries[number]
         self._groups.append(source.groups[number])
 
-    def finish(self, undecodable: Sequence[Undecodable], parser_version: int) -> SealedFile:
+    def finish(self, undecodable: Sequence[UndecodableBatch], parser_version: int) -> SealedFile:
         """Complete the file, and decode its records again, because it will be their only copy.
         Raises CorruptFileError if they differ."""
         self._writer.close()

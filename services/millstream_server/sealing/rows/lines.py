@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.line.streams import Headers
-from millstream_server.sealing.columns.extraction import Lines
+from millstream_server.sealing.columns.extraction import RawLines
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.schema import Rows
@@ -17,9 +17,9 @@ from millstream_server.sealing.rows.schema import Rows
 _CODES = struct.Struct("ii")
 
 
-def lines_of(rows: Rows) -> Lines:
+def lines_of(rows: Rows) -> RawLines:
     """Return the values and headers of rows, as a search decodes them from batches."""
-    return Lines(_listed(rows[schema.VALUE]), header_lists(rows))
+    return RawLines(_listed(rows[schema.VALUE]), header_lists(rows))
 
 
 def header_lists(rows: Rows) -> list[Headers] | None:

@@ -13,7 +13,13 @@ from millstream.record import BatchHeader
 from millstream.record.batch import frame_prefix
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.cached import CachedFile, CachedRanges
-from millstream_server.sealing.format.jobs import Divided, DivideJob, Filled, FillPieceJob, Piece
+from millstream_server.sealing.format.jobs import (
+    Divided,
+    DivideJob,
+    Filled,
+    FillPieceJob,
+    SegmentPiece,
+)
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.sealing.worker.files.job_files import blaming
@@ -35,7 +41,7 @@ def divide(job: DivideJob, files: Files, cache: ReadCache | None) -> Divided:
     """Divide a segment into pieces, whose placeholders all begin in the same row group."""
     with blaming(job.parquet.file.key):
         sealed = SealedFile(CachedFile(files, job.parquet), cache)
-    pieces: list[Piece] = []
+    pieces: list[SegmentPiece] = []
     batches: list[PlacedBatch] = []
     # The row groups of the last placeholder among these batches.
     groups = range(0)
@@ -91,7 +97,7 @@ def _headers(job: DivideJob, files: Files) -> Iterator[PlacedBatch]:
 
 
 def _batches(
-    files: Files, cached: CachedRanges, piece: Piece
+    files: Files, cached: CachedRanges, piece: SegmentPiece
 ) -> Iterator[tuple[bytes, BatchHeader]]:
     position, length = piece.outline
     with blaming(cached.file.key):
@@ -99,7 +105,9 @@ def _batches(
             yield batch, placed.header
 
 
-def _piece(job: DivideJob, sealed: SealedFile, batches: list[PlacedBatch], groups: range) -> Piece:
+def _piece(
+    job: DivideJob, sealed: SealedFile, batches: list[PlacedBatch], groups: range
+) -> SegmentPiece:
     first = batches[0]
     last = batches[-1]
     start = end = 0
@@ -107,7 +115,7 @@ def _piece(job: DivideJob, sealed: SealedFile, batches: list[PlacedBatch], group
         start = sealed.groups[groups[0]].position
         end = sealed.groups[groups[-1]].chunk_positions[-1]
     times_ms = (newest_record_ms(placed.header, job.log_append_time) for placed in batches)
-    return Piece(
+    return SegmentPiece(
         base_offset=max(job.base_offset, first.header.base_offset),
         end_offset=last.header.next_offset,
         newest_ms=max((time_ms for time_ms in times_ms if time_ms is not None), default=None),

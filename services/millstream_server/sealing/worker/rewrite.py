@@ -16,9 +16,9 @@ from itertools import chain, pairwise
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.sealing.columns.schema import Column, merged_columns
+from millstream_server.sealing.columns.schema import FieldColumn, merged_columns
 from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
-from millstream_server.sealing.format.manifest import Undecodable
+from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.format.outline import OutlineBuilder, needed_headers
 from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
 from millstream_server.sealing.parquet.derived import field_columns, read_index
@@ -68,7 +68,7 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     )
 
 
-def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None:
+def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[FieldColumn] | None:
     """Return the field columns that suit the reusable row groups, or None to choose new ones. A
     trim or an erasure chooses new ones, because a column's name may come from a removed line."""
     if job.erased:
@@ -100,7 +100,7 @@ class _SegmentRewriter:
         self._outline = OutlineBuilder(self._needed)
         self._decoded: list[DecodedBatch] = []
         self._decoded_bytes = 0
-        self._undecodable: list[Undecodable] = []
+        self._undecodable: list[UndecodableBatch] = []
 
     def run(self) -> SealedFile:
         for source in self._job.sources:
@@ -145,7 +145,7 @@ class _SegmentRewriter:
             by_append = has_append_time(header, self._job.log_append_time)
             newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
             self._undecodable.append(
-                Undecodable(header.base_offset, header.next_offset, newest_ms, str(error))
+                UndecodableBatch(header.base_offset, header.next_offset, newest_ms, str(error))
             )
             self._add_without_rows(batch, header)
             return

@@ -21,13 +21,13 @@ from millstream_server.sealing.columns.arrow import (
     to_arrow,
 )
 from millstream_server.sealing.columns.choice import choose_columns
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.nanos import NanosColumn, with_pushed_nanos
-from millstream_server.sealing.columns.schema import Column
+from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
 from millstream_server.sealing.columns.table import Integers
-from millstream_server.sealing.format.manifest import Undecodable
+from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.layout import Bitmap
 from millstream_server.sealing.parquet.derived import Summaries, footer_metadata, index_file
@@ -46,7 +46,7 @@ class ReusableParts(NamedTuple):
     """What an earlier rewrite derived from a row group. A part that is None is derived again."""
 
     # The field columns that the rows include, along with their nanoseconds.
-    columns: Sequence[Column] | None = None
+    columns: Sequence[FieldColumn] | None = None
     bitmap: Bitmap | None = None
     summaries: Summaries | None = None
 
@@ -58,7 +58,7 @@ class RowOutput:
         self,
         parquet: TargetFile,
         index: TargetFile,
-        columns: Sequence[Column] | None,
+        columns: Sequence[FieldColumn] | None,
         group_bytes: int,
     ) -> None:
         """If ``columns`` is None, the first row group determines the field columns."""
@@ -93,7 +93,7 @@ class RowOutput:
             derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
             self._write(source.read(number, [*schema.RECORDS.names, *derived]), reusable)
 
-    def finish(self, undecodable: Sequence[Undecodable]) -> SealedFile:
+    def finish(self, undecodable: Sequence[UndecodableBatch]) -> SealedFile:
         """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
         self._flush()
         sealed = self._open().finish(undecodable, PARSER_VERSION)
@@ -131,7 +131,10 @@ class RowOutput:
 
 
 def _derive(
-    rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: ReusableParts
+    rows: Rows,
+    lines: Callable[[], RawLines],
+    columns: Sequence[FieldColumn],
+    reusable: ReusableParts,
 ) -> tuple[Rows, Summaries]:
     """Return the derived columns that a row group needs, and its summaries."""
     names = stored_names(columns)

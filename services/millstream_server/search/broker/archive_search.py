@@ -8,14 +8,14 @@ from msgspec import msgpack
 
 from millstream_protocol.errors import Reason
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.errors import LostObjectError
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
-from millstream_server.archive.loader import between
 from millstream_server.archive.manifests.format import ArchivedSegment, PageRef
-from millstream_server.backup.format.manifest import Gap
-from millstream_server.broker.replicas.lost_objects import LostObjectError
+from millstream_server.archive.manifests.loader import between
+from millstream_server.backup.format.manifest import BackupGap
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.sealing.format.cached import Missing
+from millstream_server.sealing.format.cached import MissingRanges
 from millstream_server.sealing.index.layout import FIRST_READ_BYTES
 from millstream_server.search.broker.chunks import archived_chunk, in_time_range
 from millstream_server.search.workers import Workers
@@ -68,7 +68,7 @@ class ArchiveSearch:
 
     async def search_in(
         self,
-        listing: Listing,
+        listing: EntryListing,
         config: LogConfig,
         request: pb.SearchSpanRequest,
         *,
@@ -82,7 +82,7 @@ class ArchiveSearch:
             chunks = [
                 archived_chunk(config, span, range(span.base_offset, span.end_offset), wanted)
                 for span in spans
-                if not isinstance(span, Gap)
+                if not isinstance(span, BackupGap)
             ]
             remaining = in_time_range(chunks, request)
             if len(spans) > 1 or not remaining or wanted.stop < request.end_offset:
@@ -95,7 +95,7 @@ class ArchiveSearch:
             spans = await listing.page(span)
 
     async def scan_batches(
-        self, listing: Listing, config: LogConfig, request: pb.SearchSpanRequest
+        self, listing: EntryListing, config: LogConfig, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
         """Scan the batches that a consumer of one entry would receive, or divide the chunk into
         the entry's pieces. Raises StoreError too."""
@@ -130,7 +130,7 @@ class ArchiveSearch:
     async def _scan(
         self,
         request: pb.SearchSpanRequest,
-        listing: Listing,
+        listing: EntryListing,
         segment: ArchivedSegment,
         *,
         with_index: bool,
@@ -141,10 +141,10 @@ class ArchiveSearch:
         parquet = access.file(listing, segment, segment.parquet)
         index = None
         tail = parquet.size_bytes - segment.tail_bytes, segment.tail_bytes
-        missing = [Missing(parquet, (tail,), is_index=True)]
+        missing = [MissingRanges(parquet, (tail,), is_index=True)]
         if with_index and segment.index is not None:
             index = access.file(listing, segment, segment.index)
-            missing.append(Missing(index, ((0, FIRST_READ_BYTES),), is_index=True))
+            missing.append(MissingRanges(index, ((0, FIRST_READ_BYTES),), is_index=True))
         worker_us = 0
         with access.lease(listing) as lease:
             while missing:
@@ -157,7 +157,7 @@ class ArchiveSearch:
                 worker_us += result.missing.worker_us
                 missing = []
                 if result.HasField("missing"):
-                    missing.append(msgpack.decode(result.missing.ranges, type=Missing))
+                    missing.append(msgpack.decode(result.missing.ranges, type=MissingRanges))
         if result.HasField("unreadable"):
             raise access.corrupt(listing, parquet.key, result.unreadable)
         if index is not None and result.index_error:

@@ -11,11 +11,11 @@ from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig
 
 if TYPE_CHECKING:
-    from millstream_server.archive.manifests.format import Span
+    from millstream_server.archive.manifests.format import ManifestSpan
 
 
 def archived_chunk(
-    config: LogConfig, totals: "Span | ArchivePointer", covered: range, wanted: range
+    config: LogConfig, totals: "ManifestSpan | ArchivePointer", covered: range, wanted: range
 ) -> StoredChunk:
     """Return the wanted offsets of archived segments, given their totals and their offsets."""
     start = max(covered.start, wanted.start)

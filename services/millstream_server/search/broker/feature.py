@@ -12,7 +12,7 @@ from millstream_server.search.broker.servicer import (
     SEARCH_SERVICE,
     SearchServicer,
 )
-from millstream_server.search.context import SearchContext
+from millstream_server.search.gather.context import SearchContext
 from millstream_server.search.loki.service import LOKI_QUERY_SERVICE
 from millstream_server.search.service import Searches
 from millstream_server.search.workers import Workers

@@ -21,9 +21,9 @@ from millstream_server.runtime.rpc.access import (
 )
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.search.broker.partition_search import PartitionSearch
-from millstream_server.search.scope import ENTRIES_MAX, names_topic
+from millstream_server.search.gather.scope import ENTRIES_MAX, names_topic
 from millstream_server.search.service import Searches
 
 _Response = TypeVar("_Response")
@@ -46,7 +46,7 @@ class SearchServicer:
         self, request: ListFieldsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListFieldsResponse]:
         """Yield the fields of the records that match a query."""
-        from millstream_server.search.fields.call import list_fields
+        from millstream_server.search.list_fields import list_fields
 
         return self._search_stream(list_fields(self._searches, request, caller))
 
@@ -54,7 +54,7 @@ class SearchServicer:
         self, request: ListPatternsRequest, caller: Caller
     ) -> AsyncIterator[search_pb.ListPatternsResponse]:
         """Yield the patterns of the records that match a query."""
-        from millstream_server.search.patterns.call import list_patterns
+        from millstream_server.search.list_patterns import list_patterns
 
         return self._search_stream(list_patterns(self._searches, request, caller))
 
@@ -84,9 +84,9 @@ def _searched_topics(
     return named if all(map(names_topic, request.topics)) else [*named, ANY_TOPIC]
 
 
-SEARCH_SERVICE = Service(
+SEARCH_SERVICE = ServiceRows(
     search_pb.DESCRIPTOR.services_by_name["SearchService"],
-    Row(
+    MethodRow(
         "Search",
         SearchServicer.search,
         Operation.READ,
@@ -94,7 +94,7 @@ SEARCH_SERVICE = Service(
         api="search",
         quotas=(REQUESTS, SEARCH_TIME),
     ),
-    Row(
+    MethodRow(
         "ListFields",
         SearchServicer.list_fields,
         Operation.READ,
@@ -102,7 +102,7 @@ SEARCH_SERVICE = Service(
         api="search",
         quotas=(REQUESTS, SEARCH_TIME),
     ),
-    Row(
+    MethodRow(
         "ListPatterns",
         SearchServicer.list_patterns,
         Operation.READ,
@@ -111,8 +111,10 @@ SEARCH_SERVICE = Service(
         quotas=(REQUESTS, SEARCH_TIME),
     ),
 )
-PARTITION_SEARCH_SERVICE = Service(
+PARTITION_SEARCH_SERVICE = ServiceRows(
     partition_search_pb.DESCRIPTOR.services_by_name["PartitionSearchService"],
-    Row("GetLogRanges", PartitionSearch.get_log_ranges, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("SearchSpan", PartitionSearch.search_span, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
+        "GetLogRanges", PartitionSearch.get_log_ranges, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow("SearchSpan", PartitionSearch.search_span, Operation.CLUSTER_ACTION, always(CLUSTER)),
 )

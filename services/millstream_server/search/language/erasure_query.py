@@ -15,12 +15,12 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from millstream_server.logs.line.fields import STREAM_HEADER, Line
+from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
-from millstream_server.sealing.columns.cells import Table, Verdict
+from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
-from millstream_server.search.language.requirements import Required
-from millstream_server.search.language.terms import AllOf, AnyOf, Condition, Not, Term
+from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.language.terms import AllOf, AnyOf, FieldCondition, Not, Term
 
 _OWN_HEADERS = (STREAM_HEADER, SPLIT_HEADER)
 # These lines have nothing in common, so a term that matches both is true of nearly any line.
@@ -58,28 +58,28 @@ class ErasureQuery:
         #: The reach of the erasure.
         self.reach = Reach.ANYWHERE if anywhere else Reach.HEADERS
 
-    def matches(self, line: Line) -> bool:
+    def matches(self, line: ParsedLine) -> bool:
         """True if an erasure with the widest reach would remove a line."""
         return self._matches_within(line, Reach.ANYWHERE)
 
-    def erases(self, line: Line) -> bool:
+    def erases(self, line: ParsedLine) -> bool:
         """True if this erasure removes a line."""
         return self._matches_within(line, self.reach)
 
-    def _matches_within(self, line: Line, reach: Reach) -> bool:
+    def _matches_within(self, line: ParsedLine, reach: Reach) -> bool:
         readings = _Readings(line)
         return _holds(self._term, reach, lambda leaf, limit: readings.reach(leaf, limit) <= limit)
 
     def reaches_in(self, topic: str, pieces: Sequence[LineContent]) -> bytes:
         """Return the narrowest reach with which each term matches consecutive pieces of a line."""
         joined = pieces[0]._replace(value=b"".join(piece.value or b"" for piece in pieces))
-        whole = _Readings(Line(topic, *joined))
+        whole = _Readings(ParsedLine(topic, *joined))
         reaches = [whole.reach(leaf) for leaf in self._leaves]
         # A term such as user==="" matches a piece only because another piece has the field.
-        empty = Line(topic, None, None, ())
+        empty = ParsedLine(topic, None, None, ())
         numbers = [number for number, leaf in enumerate(self._leaves) if not leaf.matches(empty)]
         for piece in pieces:
-            readings = _Readings(Line(topic, *piece))
+            readings = _Readings(ParsedLine(topic, *piece))
             for number in numbers:
                 if reaches[number] != Reach.SEARCH:
                     reaches[number] = min(reaches[number], readings.reach(self._leaves[number]))
@@ -90,19 +90,19 @@ class ErasureQuery:
         reach_of = dict(zip(self._leaves, reaches, strict=True))
         return _holds(self._term, reach, lambda leaf, limit: reach_of[leaf] <= limit)
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         """Decide the conditions on fields by their columns. Such conditions have no reach."""
         return self._term.decide(table)
 
-    def matched_texts(self, line: Line) -> Iterator[str]:
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         """Yield the texts to highlight, which are those that a search would find."""
         return self._term.matched_texts(line)
 
-    def required(self) -> Required:
+    def required(self) -> Requirements:
         """Return the literals of a search. The prefilter and the index cover keys and headers."""
         return self._term.required()
 
-    def conditions(self) -> Iterator[Condition]:
+    def conditions(self) -> Iterator[FieldCondition]:
         """Yield the conditions on fields."""
         return self._term.conditions()
 
@@ -113,7 +113,7 @@ def has_vacuous_term(query: str) -> bool:
     term = parse_query(query)
     if term is None or has_blank_value(query):
         return True
-    lines = [Line(topic, None, value, ()) for topic, value in _UNRELATED_LINES]
+    lines = [ParsedLine(topic, None, value, ()) for topic, value in _UNRELATED_LINES]
     return any(all(map(leaf.matches, lines)) for leaf in _leaves_of(term))
 
 
@@ -142,7 +142,7 @@ def _holds(
 class _Readings:
     """A line as each reach sees it."""
 
-    def __init__(self, line: Line) -> None:
+    def __init__(self, line: ParsedLine) -> None:
         self._line = line
 
     def reach(self, leaf: Term, limit: Reach = Reach.ANYWHERE) -> Reach:
@@ -158,22 +158,22 @@ class _Readings:
         return Reach.NOWHERE
 
     @cached_property
-    def _headers(self) -> Line:
+    def _headers(self) -> ParsedLine:
         return _Texts(self._line.labels())
 
     @cached_property
-    def _anywhere(self) -> Line:
+    def _anywhere(self) -> ParsedLine:
         line = self._line
         texts = [line.text]
         texts += _names_in([layer.fields for layer in line.layers])
         texts += (name for name, _ in line.headers if name not in _OWN_HEADERS)
         if line.key:
-            key = Line(line.topic, None, line.key, ())
+            key = ParsedLine(line.topic, None, line.key, ())
             texts += (key.text, *key.texts())
         return _Texts(texts)
 
 
-class _Texts(Line):
+class _Texts(ParsedLine):
     """A line without fields, in which words are searched in the given texts."""
 
     __slots__ = ("_texts",)

@@ -6,11 +6,11 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 
 from collections.abc import Iterator
 
-from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
-from millstream_server.sealing.columns.cells import Readings, Table, Verdict
-from millstream_server.search.language.requirements import Required
-from millstream_server.search.language.terms import Condition, Equals, Exists
+from millstream_server.sealing.columns.cells import CellReadings, CellTable, MatchVerdict
+from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.language.terms import Equals, Exists, FieldCondition
 from millstream_server.search.language.values import (
     ABBREVIATION_LENGTH,
     abbreviated,
@@ -21,7 +21,7 @@ from millstream_server.search.language.values import (
 )
 
 
-def labels_of(field: Field, line: Line) -> list[str]:
+def labels_of(field: LineField, line: ParsedLine) -> list[str]:
     """Return the distinct values under which a line counts. A missing field counts as empty."""
     if field.is_level:
         rank, _ = line_rank(line, field)
@@ -33,12 +33,12 @@ def labels_of(field: Field, line: Line) -> list[str]:
     return [label_for(text) for text in {digest(text): text for text in texts}.values()]
 
 
-def label_of(cell: Readings) -> str:
+def label_of(cell: CellReadings) -> str:
     """Return the only result of ``labels_of`` for a line with this cell."""
     return label_for(cell.value or "")
 
 
-def condition_for(field: Field, label: str) -> str:
+def condition_for(field: LineField, label: str) -> str:
     """Return the term that finds exactly the lines that count under a label."""
     sign = "=" if field.is_level and rank_of(label) is not None else "==="
     return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
@@ -47,30 +47,30 @@ def condition_for(field: Field, label: str) -> str:
 class InGroup:
     """``field===label``"""
 
-    def __init__(self, field: Field, label: str) -> None:
+    def __init__(self, field: LineField, label: str) -> None:
         self._field = field
         rank = rank_of(label) if field.is_level else None
         self._label = label if rank is None else LEVELS[rank][0]
         self._digest = digest(self._label)
 
-    def matches(self, line: Line) -> bool:
+    def matches(self, line: ParsedLine) -> bool:
         return self._digest in map(digest, labels_of(self._field, line))
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         return table.test(self._field.name, lambda cell: digest(label_of(cell)) == self._digest)
 
-    def matched_texts(self, line: Line) -> Iterator[str]:
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         return (text for text in self._field.shown_texts(line) if digest(text) == self._digest)
 
-    def required(self) -> Required:
+    def required(self) -> Requirements:
         if not self._label or self._field.is_level:
             return ()
         if is_abbreviated(self._label):
             return Exists(self._field).required()
         return Equals(self._field, self._label).required()
 
-    def conditions(self) -> Iterator[Condition]:
-        yield Condition(self._field, "text")
+    def conditions(self) -> Iterator[FieldCondition]:
+        yield FieldCondition(self._field, "text")
 
 
 def label_for(text: str) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
-from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.fields import LineField
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import quoted_name
 
@@ -21,7 +21,7 @@ class Need(NamedTuple):
     def probe(self) -> str:
         """The query for the lines that meet the need."""
         probe = _PROBES[self.kind]
-        if self.kind == "field" and Field(self.name).is_level:  # A format may imply the level.
+        if self.kind == "field" and LineField(self.name).is_level:  # A format may imply the level.
             probe = "{0}=* OR {0}=null OR {0}>=trace"
         return probe.format(quoted_name(self.name))
 

@@ -16,7 +16,7 @@ A list and a piece of JSON can also be text from a line, so they find that text 
 import operator
 import re
 
-from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.levels import rank_of
 from millstream_server.search.language import foreign_syntax
 from millstream_server.search.language.groups import InGroup
@@ -247,8 +247,8 @@ class _Parser:
             name = word[0] if word else ""
         if name and (found := self._take(_OPERATOR)):
             if name == "@pattern" and found[1] in ("=", "==", "===", "!="):
-                return self._template(Field(name), found[1])
-            return self._condition(Field(name), found[1])
+                return self._template(LineField(name), found[1])
+            return self._condition(LineField(name), found[1])
         self._at = start
         is_quoted = self._at_quote()
         pieces = self._pieces()
@@ -276,7 +276,7 @@ class _Parser:
         return AllOf([HasMember(name, value) for name, value in pasted.values])
 
     def _list(self, found: re.Match[str]) -> Term:
-        field = Field(found[1])
+        field = LineField(found[1])
         terms = []
         items = list(_ITEM.finditer(self._text, *found.span(2)))
         self._count_terms(len(items) - 1, found.start())
@@ -295,7 +295,7 @@ class _Parser:
         if text is not None:
             self.hints.append(foreign_syntax.Hint(text, is_negated=self._negations > 0))
 
-    def _condition(self, field: Field, sign: str) -> Term:
+    def _condition(self, field: LineField, sign: str) -> Term:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
             raise QueryError(f"a value is missing after {sign}", self._at)
         if sign == "===":
@@ -312,7 +312,7 @@ class _Parser:
         self._negations -= is_negated
         return Not(term) if is_negated else term
 
-    def _template(self, field: Field, sign: str) -> Term:
+    def _template(self, field: LineField, sign: str) -> Term:
         # Only a broker that receives this term needs to compile the expressions for masking.
         from millstream_server.search.language.templates import HasTemplate
 
@@ -323,7 +323,7 @@ class _Parser:
         term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
         return Not(term) if sign == "!=" else term
 
-    def _equality(self, field: Field, is_quoted: bool, pieces: list[str]) -> Term:
+    def _equality(self, field: LineField, is_quoted: bool, pieces: list[str]) -> Term:
         if pieces == ["", ""]:
             return Exists(field)
         self._note_blank(pieces)
@@ -348,7 +348,7 @@ class _Parser:
             return EqualsAbbreviated(field, value)
         return or_screen_text(Equals(field, value), pieces, field)
 
-    def _comparison(self, field: Field, compare: Comparison) -> Term:
+    def _comparison(self, field: LineField, compare: Comparison) -> Term:
         start = self._at
         is_quoted = self._at_quote()
         value = self._quoted() if is_quoted else self._unquoted()
@@ -363,7 +363,7 @@ class _Parser:
             )
         return ComparesLevel(field, compare, rank)
 
-    def _pattern(self, field: Field) -> Term:
+    def _pattern(self, field: LineField) -> Term:
         start = self._at
         pattern = self._quoted(is_pattern=True) if self._at_quote() else self._unquoted()
         self._patterns += 1

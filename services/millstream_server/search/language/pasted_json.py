@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from millstream_server.logs.line.fields import Field, Line, as_text
-from millstream_server.sealing.columns.cells import Table, Verdict
-from millstream_server.search.language.terms import Condition, Equals
+from millstream_server.logs.line.fields import LineField, ParsedLine, as_text
+from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
+from millstream_server.search.language.terms import Equals, FieldCondition
 
 _JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)
 _KEY = re.compile(r'(?:\{\s*+)?("(?:[^"\\]|\\.)++")\s*+:\s*+')
@@ -28,17 +28,17 @@ class HasMember(Equals):
     def __init__(self, name: str, value: str) -> None:
         super().__init__(_FieldAtAnyDepth(name), value)
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         """Decide nothing, because a column lacks the values at other depths."""
         return table.undecided()
 
-    def conditions(self) -> Iterator[Condition]:
+    def conditions(self) -> Iterator[FieldCondition]:
         """Yield nothing, because a matching line need not have a field of this name."""
         return iter(())
 
 
-class _FieldAtAnyDepth(Field):
-    def texts(self, line: Line) -> list[str]:
+class _FieldAtAnyDepth(LineField):
+    def texts(self, line: ParsedLine) -> list[str]:
         texts = super().texts(line)
         whole = f"{self.name}."
         # Each value comes with the ends of the name that remain after the keys above it.

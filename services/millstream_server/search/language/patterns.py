@@ -35,7 +35,7 @@ _USEFUL_LENGTH = 3
 _Literals = list[list[str]]
 
 
-class Pattern:
+class Regex:
     """A regular expression in RE2's syntax."""
 
     def __init__(self, text: str) -> None:

@@ -31,4 +31,4 @@ class LevelNumbers(NamedTuple):
 #: A ``str`` counts in any letter case, and regardless of escapes and colour codes.
 RequiredLiteral = str | FormatLiteral | LevelNumbers
 #: Sets of alternatives. A matching record contains at least one literal of every set.
-Required = Sequence[Sequence[RequiredLiteral]]
+Requirements = Sequence[Sequence[RequiredLiteral]]

@@ -8,24 +8,24 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Any
 
-from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.folding import fold, unfolded
-from millstream_server.sealing.columns.cells import Table, Verdict
-from millstream_server.search.language.requirements import Required
-from millstream_server.search.language.terms import AnyOf, Condition, Term
+from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
+from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.language.terms import AnyOf, FieldCondition, Term
 
 _ESCAPE = re.compile(r"(\\[tnr]|\\x[0-7][0-9a-f]|(?:\\x[89a-f][0-9a-f])+|\\u[0-9a-f]{4}| ↵ )")
 _NAMED = {r"\t": "\t", r"\n": "\n", r"\r": "\r", " ↵ ": "\r?\n"}
 
 
-def or_screen_text(term: Term, pieces: Sequence[str], field: Field | None = None) -> Term:
+def or_screen_text(term: Term, pieces: Sequence[str], field: LineField | None = None) -> Term:
     """Extend a term for words, or for a field's value, if its pieces contain escapes."""
     has_escapes = any(map(_ESCAPE.search, pieces))
     return AnyOf([term, _ScreenText(pieces, field)]) if has_escapes else term
 
 
 class _ScreenText:
-    def __init__(self, pieces: Sequence[str], field: Field | None) -> None:
+    def __init__(self, pieces: Sequence[str], field: LineField | None) -> None:
         # In each piece, plain text and escapes alternate.
         self._pieces = [_ESCAPE.split(piece) for piece in pieces]
         self._field = field
@@ -45,23 +45,23 @@ class _ScreenText:
         )
         return re2.compile(f"(?s)^{pattern}$" if self._field else f"(?s){pattern}")
 
-    def matches(self, line: Line) -> bool:
+    def matches(self, line: ParsedLine) -> bool:
         return next(self.matched_texts(line), None) is not None
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         return table.undecided()
 
-    def matched_texts(self, line: Line) -> Iterator[str]:
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         texts = self._field.texts(line) if self._field else line.texts()
         for text in map(without_surrogates, texts):
             folded = fold(text)
             if found := self._compiled.search(folded):
                 yield unfolded(text, folded, found.group())
 
-    def required(self) -> Required:
+    def required(self) -> Requirements:
         return [[max((fold(part) for parts in self._pieces for part in parts[::2]), key=len)]]
 
-    def conditions(self) -> Iterator[Condition]:
+    def conditions(self) -> Iterator[FieldCondition]:
         return iter(())
 
 

@@ -3,13 +3,13 @@
 import re
 from collections.abc import Iterator
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.logs.patterns.words import Phrase
-from millstream_server.sealing.columns.cells import Table, Verdict
-from millstream_server.search.language.requirements import Required
-from millstream_server.search.language.terms import Condition, Term
+from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
+from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.language.terms import FieldCondition, Term
 from millstream_server.search.language.values import quoted_value
 
 _SPELLED = re.compile(r"[^\W\d_]{3,}")
@@ -41,7 +41,7 @@ class HasTemplate:
         self._template = None if is_exact else Phrase.of(text)
         self._on_field = on_field
 
-    def matches(self, line: Line) -> bool:
+    def matches(self, line: ParsedLine) -> bool:
         signature = signature_of(line)
         if signature.text == self._text:
             return True
@@ -50,17 +50,17 @@ class HasTemplate:
             return True
         return self._on_field.matches(line)
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         return table.undecided()
 
-    def matched_texts(self, line: Line) -> Iterator[str]:
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         return self._on_field.matched_texts(line)
 
-    def required(self) -> Required:
+    def required(self) -> Requirements:
         if self._text.startswith("{"):  # A format may have renamed the members of the object.
             return ()
         words = sorted(dict.fromkeys(_SPELLED.findall(self._text)), key=len, reverse=True)
         return [[word, "@pattern"] for word in words[:_REQUIRED_WORDS_MAX]]
 
-    def conditions(self) -> Iterator[Condition]:
+    def conditions(self) -> Iterator[FieldCondition]:
         return iter(())

@@ -13,6 +13,7 @@ import millstream
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.gather.scope import ENTRIES_MAX
 from millstream_server.search.logql.calls import lists
 from millstream_server.search.logql.calls.checks import check_queries
 from millstream_server.search.logql.calls.context import QueryContext
@@ -23,7 +24,6 @@ from millstream_server.search.logql.vectors.evaluation import evaluate
 from millstream_server.search.loki import encoding
 from millstream_server.search.loki.encoding import Parts
 from millstream_server.search.loki.parameters import BYTES_MAX, HOUR_NS, Parameters
-from millstream_server.search.scope import ENTRIES_MAX
 from millstream_server.search.service import Searches
 
 _Handler = Callable[[QueryContext, Parameters], Awaitable[Parts]]

@@ -4,9 +4,9 @@ import grpc
 
 from millstream.v1.loki_query_service_pb2 import QueryLokiRequest, QueryLokiResponse
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
-from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.call import WebCall, WebContext
+from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.routes import path_of
 from millstream_server.runtime.web.statuses import Status
@@ -26,7 +26,7 @@ async def serve_query(context: WebContext) -> None:
     await WebCall(context, METHOD, _Query(context)).run()
 
 
-def request_of(request: Request, body: bytes = b"") -> bytes:
+def request_of(request: HttpRequest, body: bytes = b"") -> bytes:
     """Return the serialised request of the call. Raises ServiceError."""
     fields = dict(request.fields)
     if body and not fields.get(b"content-type", b"").lower().startswith(_FORM):

@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 from millstream_protocol.errors import Reason
 from millstream_server.runtime.rpc.refused_peers import OnRefused
-from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.response import respond_text
-from millstream_server.runtime.web.routes import HttpError, Route, path_of
+from millstream_server.runtime.web.routes import HttpError, HttpRoute, path_of
 from millstream_server.search.loki.service import PREFIX
 
 # Loki's ruler, its deprecated API, and a client's URL that already had a path.
@@ -19,8 +19,8 @@ _NOT_FOUND = (
 
 
 def routes_of(
-    check_sender: Callable[[Request], None], is_ready: Callable[[], bool], on_refused: OnRefused
-) -> list[Route[WebContext]]:
+    check_sender: Callable[[HttpRequest], None], is_ready: Callable[[], bool], on_refused: OnRefused
+) -> list[HttpRoute[WebContext]]:
     """Return the routes of a listener. ``check_sender`` raises HttpError for a foreign web page."""
 
     async def query(context: WebContext) -> None:
@@ -47,19 +47,19 @@ def routes_of(
 
     wrong = dict.fromkeys((b"POST", b"PUT", b"DELETE"), _reject_method)
     return [
-        Route("/ready", {b"GET": ready, b"HEAD": ready}),
-        Route(f"{PREFIX}tail", {**wrong, b"GET": tail}, reject),
-        Route(_is_query, {**wrong, b"GET": query, b"POST": query}, reject),
-        Route(_is_other, dict.fromkeys((b"GET", *wrong), _explain_path), reject),
+        HttpRoute("/ready", {b"GET": ready, b"HEAD": ready}),
+        HttpRoute(f"{PREFIX}tail", {**wrong, b"GET": tail}, reject),
+        HttpRoute(_is_query, {**wrong, b"GET": query, b"POST": query}, reject),
+        HttpRoute(_is_other, dict.fromkeys((b"GET", *wrong), _explain_path), reject),
     ]
 
 
-def _is_query(request: Request) -> bool:
+def _is_query(request: HttpRequest) -> bool:
     path = path_of(request)
     return path.startswith(PREFIX) and not path.startswith((f"{PREFIX}push/", f"{PREFIX}loki/"))
 
 
-def _is_other(request: Request) -> bool:
+def _is_other(request: HttpRequest) -> bool:
     return request.path.startswith(_OTHER_PREFIXES)
 
 

@@ -3,11 +3,11 @@
 from millstream.v1 import loki_query_service_pb2 as pb
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, always
 from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 
 PREFIX = "/loki/api/v1/"
-_QUERY = Row(
+_QUERY = MethodRow(
     "QueryLoki",
     lambda broker, request, caller: broker.query_loki(request, caller),
     Operation.READ,
@@ -16,7 +16,7 @@ _QUERY = Row(
     quotas=(REQUESTS, SEARCH_TIME),
     http_path=PREFIX,
 )
-LOKI_QUERY_SERVICE = Service(pb.DESCRIPTOR.services_by_name["LokiQueryService"], _QUERY)
+LOKI_QUERY_SERVICE = ServiceRows(pb.DESCRIPTOR.services_by_name["LokiQueryService"], _QUERY)
 METHOD = LOKI_QUERY_SERVICE.path(_QUERY.method)
 
 

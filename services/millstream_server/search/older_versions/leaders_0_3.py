@@ -6,7 +6,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanResponse
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 
 # This work runs on the event loop, so it proceeds in steps of this size and skips larger hits.
 _STEP_BYTES = 16 * 1024
@@ -52,4 +52,6 @@ def interpret_hits(hits: Sequence[pb.SearchHit]) -> Iterator[None]:
         record = hit.record
         headers = [(pair.name, pair.value) for pair in record.headers if pair.HasField("value")]
         value = record.value or record.value_text.encode()
-        hit.line.CopyFrom(interpret(Line(hit.topic, None, value, headers), record.timestamp_ms))
+        hit.line.CopyFrom(
+            interpret(ParsedLine(hit.topic, None, value, headers), record.timestamp_ms)
+        )

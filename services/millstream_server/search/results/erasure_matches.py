@@ -4,7 +4,7 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 """
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.terms import Term
@@ -30,7 +30,13 @@ class ErasureMatchCollector(LineCollector):
         self._further: list[pb.MatchedRun] = []
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Add a record that matches with the widest reach. A record without a line was decided by
         its columns, and matches with every reach."""

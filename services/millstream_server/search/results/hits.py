@@ -10,7 +10,7 @@ from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line, without_surrogates
+from millstream_server.logs.line.fields import ParsedLine, without_surrogates
 from millstream_server.logs.line.streams import record_nanos
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import LineCollector
@@ -61,7 +61,13 @@ class HitCollector(LineCollector):
         self.sorts_by_record_nanos = request.sort_by_nanos
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Add a record that matches, unless the search has returned it before."""
         request = self._request

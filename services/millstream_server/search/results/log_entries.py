@@ -10,7 +10,7 @@ from msgspec import Struct, msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import loki_nanos
 from millstream_server.search.language.terms import Term
@@ -54,7 +54,13 @@ class LogEntryCollector(HitCollector):
         self._end_ns = times_ms.stop * NANOS_PER_MS - request.log_entries.end_nanos
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Add a record that matches, if its exact time is in the range."""
         place = self._request.topic, self._request.partition, offset

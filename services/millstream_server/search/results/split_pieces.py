@@ -2,7 +2,7 @@
 
 from millstream.v1.broker_service_pb2 import SubscribedRecord
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.search.language.terms import Term
@@ -26,7 +26,13 @@ class SplitPieceCollector(LineCollector):
         self._content_bytes = 0
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Add a record if it is a piece."""
         _, _, key, value, headers = fields

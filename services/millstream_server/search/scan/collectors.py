@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.source import Candidate, StreamSink
@@ -69,7 +69,13 @@ class LineCollector(Collector):
 
     @abstractmethod
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
 
@@ -116,8 +122,10 @@ class ResultKind(NamedTuple):
 KINDS = {
     "hits": ResultKind("millstream_server.search.results.hits", "HitCollector"),
     "counts": ResultKind("millstream_server.search.results.counts.collector", "CountCollector"),
-    "fields": ResultKind("millstream_server.search.fields.collector", "FieldCollector"),
-    "signatures": ResultKind("millstream_server.search.patterns.collector", "SignatureCollector"),
+    "fields": ResultKind("millstream_server.search.results.fields.collector", "FieldCollector"),
+    "signatures": ResultKind(
+        "millstream_server.search.results.patterns.collector", "SignatureCollector"
+    ),
     "standing": ResultKind(
         "millstream_server.search.results.standing.collector", "StandingCollector"
     ),

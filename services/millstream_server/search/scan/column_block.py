@@ -11,19 +11,25 @@ from collections.abc import Callable, Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.signatures import Signature, signature_of
-from millstream_server.sealing.columns.cells import IRREGULAR, Mask, Readings, Verdict, as_readings
+from millstream_server.sealing.columns.cells import (
+    IRREGULAR,
+    CellReadings,
+    Mask,
+    MatchVerdict,
+    as_readings,
+)
 from millstream_server.sealing.columns.table import FieldTable, Integers
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.storage.batches.kafka_records import Fields
 
 Positions = NDArray[np.intp]
 
 
 class ColumnBlock(ABC):
-    """A ``Table`` of rows in the order of their offsets, which keeps what queries compute."""
+    """A ``CellTable`` of rows in the order of their offsets, which keeps what queries compute."""
 
     def __init__(self, topic: str, offsets: Integers, sort_ms: Integers, wanted: Mask) -> None:
         self.offsets = offsets
@@ -31,9 +37,9 @@ class ColumnBlock(ABC):
         #: The rows at the offsets and in the time range of the scan.
         self.wanted = wanted
         self._topic = topic
-        self._lines: dict[int, Line] = {}
+        self._lines: dict[int, ParsedLine] = {}
         self._signatures: dict[int, Signature] = {}
-        self._readings: dict[str, list[Readings | None]] = {}
+        self._readings: dict[str, list[CellReadings | None]] = {}
         self._irregular: dict[str, Mask] = {}
 
     @property
@@ -60,7 +66,7 @@ class ColumnBlock(ABC):
             rows = self._irregular[field] = self.table.cells(field).irregular()
         return rows
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the rows with an accepted cell."""
         cells = self.table.cells(field)
         readings = self._readings.get(field)
@@ -69,20 +75,20 @@ class ColumnBlock(ABC):
             self._readings[field] = readings
         is_accepted = [cell is not None and accepts(cell) for cell in readings]
         certain = np.array(is_accepted, bool).take(cells.codes)
-        return Verdict(certain, certain | self.irregular(field))
+        return MatchVerdict(certain, certain | self.irregular(field))
 
-    def undecided(self) -> Verdict:
+    def undecided(self) -> MatchVerdict:
         """Return the verdict that any row may match."""
         return self.table.undecided()
 
-    def line(self, row: int, fields: Fields) -> Line:
+    def line(self, row: int, fields: Fields) -> ParsedLine:
         """Return the line of a candidate."""
         line = self._lines.get(row)
         if line is None:
-            line = self._lines[row] = Line(self._topic, *fields[2:])
+            line = self._lines[row] = ParsedLine(self._topic, *fields[2:])
         return line
 
-    def signature(self, row: int, line: Line) -> Signature:
+    def signature(self, row: int, line: ParsedLine) -> Signature:
         """Return the signature of a row's line."""
         signature = self._signatures.get(row)
         if signature is None:

@@ -7,7 +7,7 @@ from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 
 
 class CompiledFilter(NamedTuple):

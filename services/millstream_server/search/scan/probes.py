@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import chain, islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter, filter_of
@@ -47,13 +47,13 @@ class Probes:
         self._times_ms = times_ms
         self._work_left = 0
         # A line for each name that may be suggested in place of a missing field.
-        self._examples: dict[str, Line] = {}
+        self._examples: dict[str, ParsedLine] = {}
         #: The probes that no line has matched yet.
         self.pending = {
             text: term for text in self._asked.queries if (term := compiled(ScanFilter(text)).term)
         }
 
-    def try_on(self, line: Line) -> None:
+    def try_on(self, line: ParsedLine) -> None:
         """Note the probes that a line matches."""
         for text in [text for text, term in self.pending.items() if term.matches(line)]:
             del self.pending[text]
@@ -95,7 +95,7 @@ class Probes:
                 return
         self._note_names(sample)
 
-    def _note_names(self, lines: Iterable[Line]) -> None:
+    def _note_names(self, lines: Iterable[ParsedLine]) -> None:
         for line in lines:
             self._examples |= dict.fromkeys(islice(line.names(), _NAMES_MAX), line)
 
@@ -103,7 +103,7 @@ class Probes:
         for name, line in islice(self._examples.items(), _NAMES_MAX):
             if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable():
                 results.fields.append(name)
-                if number_in(Field(name).first_text(line) or "") is not None:
+                if number_in(LineField(name).first_text(line) or "") is not None:
                     results.numeric_fields.append(name)
 
     def _examine_candidates(self, source: RecordSource, results: pb.ProbeResults) -> None:
@@ -132,13 +132,13 @@ class Probes:
             bytes_left -= source.size_bytes(range(index, index + 1))
             yield index, decode
 
-    def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[Line]:
+    def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[ParsedLine]:
         """Yield the candidates of a filter that are in the time range, while work is left."""
         for sort_ms, _, _, _, fields in candidates_in(self._blocks(source, wanted)):
             if sort_ms in self._times_ms:
                 _, _, key, value, headers = fields
                 self._work_left -= _PARSING_WORK + len(value or b"")
-                yield Line(self._request.topic, key, value, headers)
+                yield ParsedLine(self._request.topic, key, value, headers)
             else:
                 self._work_left -= _SKIPPING_WORK
             if self._work_left <= 0:

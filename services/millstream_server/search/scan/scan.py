@@ -15,7 +15,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import STREAM_HEADER, Line
+from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
 from millstream_server.logs.line.fine_time import digits_of
 from millstream_server.logs.line.streams import record_nanos
 from millstream_server.search.language.parser import QueryError
@@ -228,7 +228,7 @@ class _LineScan:
             if trusts_columns and term is not None and not probes.pending:
                 term = None
                 needs_lines = collector.needs_lines
-            line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
+            line = ParsedLine(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
             if line is not None and line.is_too_deep and self._reports_deep_lines:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
                 self._response.message = (

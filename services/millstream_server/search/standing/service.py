@@ -8,11 +8,11 @@ from millstream.v1.search_service_pb2 import SearchHit
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
-from millstream_server.search.context import SearchContext
-from millstream_server.search.position import PartitionRange
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.gather.position import PartitionRange
 from millstream_server.search.standing.reading.calls import StandingCalls
 from millstream_server.search.standing.reading.progress import StandingProgress
-from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.windows.model import LineRef, StandingQuery
 
 # A new leader needs a moment before it serves reads. Nobody waits for a longer failure.
@@ -30,7 +30,7 @@ class StandingQueries:
         self._calls = StandingCalls(context, self._progress, node)
         self._owners: dict[str, tuple[str, str]] = {}
 
-    def put(self, name: str, query: StandingQuery, caller: Caller) -> Series:
+    def put(self, name: str, query: StandingQuery, caller: Caller) -> StandingSeries:
         """Add or replace a query, which reads the topics that ``caller.access`` permits. An equal
         query of the same caller keeps its results."""
         owner = caller.principal, caller.address
@@ -107,7 +107,7 @@ async def past_series(
     caller: Caller,
     first_end_ms: int,
     last_end_ms: int,
-) -> Series:
+) -> StandingSeries:
     """Return the series for the windows with these ends. Like a search, it uses the search workers
     and the caller's quota, and waits for a failover."""
     progress = StandingProgress(context.log_topics, is_live=False)

@@ -24,7 +24,11 @@ from millstream_server.search.statistics.field_values import (
     FieldValues,
     text_in_cell,
 )
-from millstream_server.search.statistics.partial import Partial, Plan, StatisticsInput
+from millstream_server.search.statistics.partial import (
+    PartialStatistics,
+    StatisticsInput,
+    StatisticsPlan,
+)
 
 # No two decimals of up to 15 digits denote the same double.
 _DIGITS_LIMIT = 1e15
@@ -35,8 +39,8 @@ _BORDER_DISTANCE = 1e-6
 
 
 def partials_of(
-    plan: Plan, table: FieldTable, rows: Integers, groups: Integers, group_count: int
-) -> list[Partial]:
+    plan: StatisticsPlan, table: FieldTable, rows: Integers, groups: Integers, group_count: int
+) -> list[PartialStatistics]:
     """Return the partial of each group. ``groups`` has the group of each of these regular rows."""
     partials = [plan.new() for _ in range(group_count)]
     for index, source in enumerate(plan.inputs):

@@ -6,8 +6,8 @@ from decimal import Context, Decimal
 from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchStatistic
-from millstream_server.logs.line.fields import Field, Line
-from millstream_server.sealing.columns.cells import Readings
+from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.sealing.columns.cells import CellReadings
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.values import normalized
@@ -26,7 +26,7 @@ _BASE_BYTES = 600
 _ENTRY_BYTES = 70
 
 
-def texts_in_line(field: Field, line: Line) -> list[str]:
+def texts_in_line(field: LineField, line: ParsedLine) -> list[str]:
     """Return the distinct values of a field. As in SQL, null is not a value."""
     texts = field.shown_texts(line)
     if field.is_level and (labels := labels_of(field, line)) != [""]:
@@ -38,7 +38,7 @@ def texts_in_line(field: Field, line: Line) -> list[str]:
     return [text for text in texts if text != "null"]
 
 
-def text_in_cell(cell: Readings) -> str | None:
+def text_in_cell(cell: CellReadings) -> str | None:
     """Return the only result of ``texts_in_line`` for a line with this cell, if there is one."""
     if cell.value is None:
         return OBJECT if cell.exists else None

@@ -13,7 +13,7 @@ from functools import lru_cache
 from msgspec import Struct, msgpack
 
 from millstream.v1.search_service_pb2 import SearchStatistic
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.statistics.distinct import DistinctValues
 from millstream_server.search.statistics.field_values import FieldValues, texts_in_line
 from millstream_server.search.statistics.names import parse_statistic
@@ -22,7 +22,7 @@ from millstream_server.search.statistics.percentiles import Distribution
 _ZERO = Decimal(0)
 
 
-class Partial(Struct, array_like=True, gc=False):
+class PartialStatistics(Struct, array_like=True, gc=False):
     """The values of some lines, for each input of a plan."""
 
     inputs: list[FieldValues]
@@ -33,12 +33,12 @@ class Partial(Struct, array_like=True, gc=False):
         return sum(values.size_bytes for values in self.inputs)
 
     def add(self, texts: Sequence[Sequence[str]]) -> None:
-        """Add a line by its ``Plan.texts``."""
+        """Add a line by its ``StatisticsPlan.texts``."""
         for values, own in zip(self.inputs, texts, strict=True):
             for text in own:
                 values.add(text)
 
-    def merge(self, other: "Partial") -> None:
+    def merge(self, other: "PartialStatistics") -> None:
         """Add the lines of another partial, which is neither changed nor shared."""
         for values, others in zip(self.inputs, other.inputs, strict=True):
             values.merge(others)
@@ -52,7 +52,7 @@ class StatisticsInput:
     """A field whose numbers, or else whose distinct values, some statistics need."""
 
     def __init__(self, name: str, functions: set[str]) -> None:
-        self.field = Field(name)
+        self.field = LineField(name)
         self.is_distinct = "distinct" in functions
         self.needs_total = not functions.isdisjoint(("sum", "avg"))
         self.needs_distribution = "percentile" in functions
@@ -66,7 +66,7 @@ class StatisticsInput:
         )
 
 
-class Plan:
+class StatisticsPlan:
     """The statistics of a count. Those of the same field share their work."""
 
     def __init__(self, names: Iterable[str]) -> None:
@@ -81,17 +81,17 @@ class Plan:
             self.input_indexes.append(list(functions).index(key))
         self.inputs = [StatisticsInput(field, needed) for (field, _), needed in functions.items()]
         self.fields = list(dict.fromkeys(field for field, _ in functions))
-        self.decode = msgpack.Decoder(Partial).decode
+        self.decode = msgpack.Decoder(PartialStatistics).decode
 
-    def new(self) -> Partial:
+    def new(self) -> PartialStatistics:
         """Return the partial of no lines."""
-        return Partial([source.new() for source in self.inputs])
+        return PartialStatistics([source.new() for source in self.inputs])
 
-    def texts(self, line: Line) -> list[list[str]]:
+    def texts(self, line: ParsedLine) -> list[list[str]]:
         """Return a line's values for each input."""
         return [texts_in_line(source.field, line) for source in self.inputs]
 
-    def results(self, partial: Partial) -> list[SearchStatistic]:
+    def results(self, partial: PartialStatistics) -> list[SearchStatistic]:
         """Return the result of each statistic."""
         return [
             partial.inputs[index].result(statistic)
@@ -100,6 +100,6 @@ class Plan:
 
 
 @lru_cache(maxsize=256)
-def plan_for(*names: str) -> Plan:
+def plan_for(*names: str) -> StatisticsPlan:
     """Return a shared plan. Raises ValueError."""
-    return Plan(names)
+    return StatisticsPlan(names)

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from millstream_protocol.v1.partition_search_service_pb2 import ValueUsage
 from millstream_server.search.language.values import quoted_name
 from millstream_server.search.statistics.field_values import FieldValues
-from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.partial import StatisticsPlan
 
 
 def total_usage(parts: Sequence[ValueUsage | FieldValues]) -> ValueUsage:
@@ -18,7 +18,7 @@ def total_usage(parts: Sequence[ValueUsage | FieldValues]) -> ValueUsage:
 
 
 def usage_warnings(
-    plan: Plan, usages: Sequence[ValueUsage], explained: Collection[str]
+    plan: StatisticsPlan, usages: Sequence[ValueUsage], explained: Collection[str]
 ) -> Iterator[str]:
     """Yield the warnings for a count with hits. The ``explained`` fields are known to be absent."""
     for source, usage in zip(plan.inputs, usages, strict=True):

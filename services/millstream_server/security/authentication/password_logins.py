@@ -4,7 +4,7 @@ import asyncio
 import hmac
 from typing import NamedTuple
 
-from millstream_metadata.security.state import ScramCredential
+from millstream_metadata.security_state import ScramCredential
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane

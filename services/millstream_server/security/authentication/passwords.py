@@ -5,7 +5,7 @@ import hmac
 import secrets
 from concurrent.futures import ThreadPoolExecutor
 
-from millstream_metadata.security.state import ScramCredential
+from millstream_metadata.security_state import ScramCredential
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.security.authentication import scram
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security.state import ScramCredential
+from millstream_metadata.security_state import ScramCredential
 
 Mechanism: TypeAlias = pb.ScramMechanism.ValueType
 HASH_NAMES: Mapping[Mechanism, str] = {

@@ -5,7 +5,7 @@ import hmac
 import re
 from base64 import b64decode, b64encode
 
-from millstream_metadata.security.state import ScramCredential
+from millstream_metadata.security_state import ScramCredential
 
 _NAME = rb"(?:[^\0=,]|=2C|=3D)+"
 _EXTENSIONS = rb"(?:,[A-Za-z]+=[^,]*)*"

@@ -8,7 +8,7 @@ from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.acls import CLUSTER_NAME, operation_name, resource_text
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import ADMIN_NAME, NODE_NAME, principal_text
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane

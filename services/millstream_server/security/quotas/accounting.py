@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 
 #: A bucket holds the tokens of this time.
 BURST_S = 1.0

@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.security.principals import ADMIN_NAME, ANONYMOUS_NAME
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.account import (
     BYTES_IN,

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_server.runtime.rpc.account import BYTES_IN, SEARCH_TIME
 from millstream_server.security.quotas.accounting import TokenBucket
 from millstream_server.security.quotas.reports import QuotaReports

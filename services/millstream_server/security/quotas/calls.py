@@ -5,7 +5,7 @@ from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.access import Operation
 from millstream_server.runtime.rpc.account import BYTES_IN, REQUESTS
 from millstream_server.runtime.rpc.callers import ANY_NODE, Caller, Context
-from millstream_server.runtime.rpc.rows import Row
+from millstream_server.runtime.rpc.rows import MethodRow
 from millstream_server.security.quotas.accounts import Accounts
 
 
@@ -20,7 +20,7 @@ class CallQuotas:
         """False while the cluster has no quotas."""
         return self._accounts.active
 
-    async def admit(self, caller: Caller, row: Row, context: Context, size: int) -> Caller:
+    async def admit(self, caller: Caller, row: MethodRow, context: Context, size: int) -> Caller:
         """Delay and charge a client's call, and return the caller with its account. Raises
         ServiceError if a quota is still exceeded after the delay."""
         if row.quotas is None or _is_node(caller, context):

@@ -5,7 +5,7 @@ import asyncio
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_server.runtime.rpc.audit import clipped
 
 _log = structlog.get_logger()

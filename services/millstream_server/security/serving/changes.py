@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Mapping
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security import acls, quotas, records
+from millstream_metadata import security_records as records
+from millstream_metadata.security import acls, quotas
 from millstream_metadata.security.log_topics import ClusterLogTopics
 from millstream_metadata.security.principals import check_text, check_user_name
-from millstream_metadata.security.state import Acl, ScramCredential, SecurityState, Token
+from millstream_metadata.security_state import Acl, ScramCredential, SecurityState, Token
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.metadata_command_pb2 import (
     ChangeSecurity,

@@ -13,7 +13,7 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.rpc.callers import Caller, Context
 from millstream_server.runtime.rpc.gate import ACCESS_LOST
-from millstream_server.runtime.rpc.rows import Row
+from millstream_server.runtime.rpc.rows import MethodRow
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
 from millstream_server.security.authentication.authenticator import Authenticator
@@ -68,7 +68,7 @@ class Guard:
         self._reviews = 0
         plane.subscribe(self._note)
 
-    async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
+    async def admit(self, caller: Caller, row: MethodRow, context: Context) -> Caller:
         """Return the caller with its login and its permissions. A node has already authenticated
         the client of a call that it forwards. Raises ServiceError."""
         if caller.listener.authentication_mode == "off" or not row.needs_login:

@@ -7,11 +7,12 @@ from contextlib import suppress
 from typing import Any
 
 from millstream.v1 import security_service_pb2 as pb
-from millstream_metadata.security import acls, records
+from millstream_metadata import security_records as records
+from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import allows
 from millstream_metadata.security.log_topics import LOG_TOPICS_NAME, ClusterLogTopics
 from millstream_metadata.security.principals import principal_text
-from millstream_metadata.security.state import QuotaEntity, SecurityState
+from millstream_metadata.security_state import QuotaEntity, SecurityState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
@@ -20,7 +21,7 @@ from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication import scram
@@ -305,15 +306,17 @@ def _altered_quotas(request: pb.AlterQuotasRequest, names: Names) -> dict[str, A
 
 def _on_cluster(
     method: str, handler: Any, operation: Operation, details: Any = None, **options: Any
-) -> Row:
+) -> MethodRow:
     audit = None if details is None else Audit(details=details)
-    return Row(method, handler, operation, always(CLUSTER), audit, **options)
+    return MethodRow(method, handler, operation, always(CLUSTER), audit, **options)
 
 
-SECURITY_SERVICE = Service(
+SECURITY_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["SecurityService"],
-    Row("DescribeCaller", SecurityServicer.describe_caller, Operation.NONE, always()),
-    Row("DescribePermissions", SecurityServicer.describe_permissions, Operation.NONE, always()),
+    MethodRow("DescribeCaller", SecurityServicer.describe_caller, Operation.NONE, always()),
+    MethodRow(
+        "DescribePermissions", SecurityServicer.describe_permissions, Operation.NONE, always()
+    ),
     _on_cluster("AlterUser", SecurityServicer.alter_user, Operation.ALTER, _altered_user),
     _on_cluster(
         "DeleteUser",

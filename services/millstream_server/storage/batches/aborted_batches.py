@@ -19,7 +19,7 @@ _OFFSETS_MAX = (1 << 31) - 1
 _FIRST_OFFSET = attrgetter("first_offset")
 
 
-class Aborted(Protocol):
+class AbortedRange(Protocol):
     """An aborted transaction, from a log's index or from a search task."""
 
     @property
@@ -35,7 +35,7 @@ class Aborted(Protocol):
         """The offset of the abort marker."""
 
 
-A = TypeVar("A", bound=Aborted)
+A = TypeVar("A", bound=AbortedRange)
 
 
 class AbortedBatches(Generic[A]):

@@ -29,7 +29,7 @@ _MARKER_KEY = struct.Struct(">hh")
 _MARKER_VALUE = struct.pack(">hi", 0, 0)
 
 
-class Part(NamedTuple):
+class ConvertedBatch(NamedTuple):
     """One converted batch, as it is sent."""
 
     base_offset: int
@@ -39,7 +39,7 @@ class Part(NamedTuple):
     plain_bytes: int = 0
 
 
-def to_columnar(batch: bytes, header: BatchHeader) -> list[Part]:
+def to_columnar(batch: bytes, header: BatchHeader) -> list[ConvertedBatch]:
     """Convert a Kafka batch to framed columnar batches. They are uncompressed, so that every SDK
     can read them regardless of its version and its compression libraries."""
     payload = uncompressed(batch, header)
@@ -63,7 +63,7 @@ def _part_starts(header: BatchHeader, columns: Columns) -> Iterator[int]:
         bytes_left -= size
 
 
-def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Part:
+def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> ConvertedBatch:
     keys, values, times, headers, _ = columns
     assert keys is not None
     assert values is not None
@@ -92,10 +92,12 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Pa
         base_sequence=sequence,
     )
     like = header._replace(base_offset=header.base_offset + start) if start else header
-    return Part(like.base_offset, header.base_offset + end, frame(placed_like(data, like)))
+    return ConvertedBatch(
+        like.base_offset, header.base_offset + end, frame(placed_like(data, like))
+    )
 
 
-def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> list[Part]:
+def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> list[ConvertedBatch]:
     """Convert a columnar batch to Kafka batches. They keep its codec, so their size stays close to
     what the client requested. A marker becomes a Kafka control batch, and any other control batch
     becomes a batch without records."""
@@ -130,11 +132,13 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
         plain = kafka_records.encode(taken)
         body = kafka_batches.compress_records(codec, plain)
         data = kafka_batches.build(fields, body, header.base_offset + start, header.leader_epoch)
-        parts.append(Part(header.base_offset + start, header.base_offset + end, data, len(plain)))
+        parts.append(
+            ConvertedBatch(header.base_offset + start, header.base_offset + end, data, len(plain))
+        )
     return parts
 
 
-def _kafka_marker(header: BatchHeader) -> Part:
+def _kafka_marker(header: BatchHeader) -> ConvertedBatch:
     marker, time_ms = read_marker(header), header.append_timestamp_ms
     fields = kafka_batches.KafkaHeader(
         MARKER_ATTRIBUTES,
@@ -148,7 +152,7 @@ def _kafka_marker(header: BatchHeader) -> Part:
     )
     body = kafka_records.encode([(0, 0, _MARKER_KEY.pack(0, marker.committed), _MARKER_VALUE, ())])
     data = kafka_batches.build(fields, body, header.base_offset, header.leader_epoch)
-    return Part(header.base_offset, header.next_offset, data, len(body))
+    return ConvertedBatch(header.base_offset, header.next_offset, data, len(body))
 
 
 def _transaction(header: BatchHeader, start: int) -> tuple[int, int, int, int] | None:

@@ -43,7 +43,7 @@ from millstream_server.storage.model.producers import (
     ProducerTable,
     TransactionStart,
 )
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 
 SNAPSHOT_SUFFIX = ".producers"
 _VERSION = 1
@@ -59,7 +59,7 @@ _NO_START = TransactionStart(-1, 0)
 _NO_MARKER = LastMarker(0, -1, 0)
 
 
-def encode_snapshot(snapshot: Snapshot) -> bytes:
+def encode_snapshot(snapshot: ProducerSnapshot) -> bytes:
     """Encode the payload of a snapshot."""
     pieces, transactional = [], []
     for producer_id, state in snapshot.producers:
@@ -87,7 +87,7 @@ def _encode_transactional(producer_id: int, state: ProducerState) -> bytes:
     )
 
 
-def decode_snapshot(payload: bytes) -> Snapshot:
+def decode_snapshot(payload: bytes) -> ProducerSnapshot:
     """Decode the payload of a snapshot. Raises ValueError."""
     try:
         version, count = _COUNTS.unpack_from(payload)
@@ -100,14 +100,14 @@ def decode_snapshot(payload: bytes) -> Snapshot:
             rows, position = _rows(_BATCH, batches, payload, position + _PRODUCER.size)
             table.put(producer_id, ProducerState(epoch, tuple(starmap(AppendedBatch, rows))))
         if version == _VERSION:
-            return Snapshot(table)
+            return ProducerSnapshot(table)
         rows, position = _counted_rows(_TRANSACTIONAL, payload, position)
         for row in rows:
             _decode_transactional(table, row)
         rows, position = _counted_rows(_ABORTED, payload, position)
     except struct.error as error:
         raise ValueError(str(error)) from None
-    return Snapshot(table, AbortedIndex(starmap(AbortedTransaction, rows)))
+    return ProducerSnapshot(table, AbortedIndex(starmap(AbortedTransaction, rows)))
 
 
 def _decode_transactional(table: ProducerTable, row: tuple[int, ...]) -> None:
@@ -147,7 +147,7 @@ class ProducerSnapshots:
         self._files = files
         self._folder = folder
 
-    def write(self, offset: int, snapshot: Snapshot, *, first: int = -1) -> None:
+    def write(self, offset: int, snapshot: ProducerSnapshot, *, first: int = -1) -> None:
         """Write the snapshot at ``offset`` and delete old snapshots, except the last one at or
         below ``first``. Raises OSError."""
         write_checkpoint(self._files, self._path(offset), encode_snapshot(snapshot))
@@ -157,17 +157,17 @@ class ProducerSnapshots:
             if old != kept:
                 self._files.remove(self._path(old))
 
-    def newest(self, offset_max: int) -> tuple[int, Snapshot] | None:
+    def newest(self, offset_max: int) -> tuple[int, ProducerSnapshot] | None:
         """Return the latest readable snapshot at or below ``offset_max``. Raises OSError."""
         for offset in self._offsets():
             if offset <= offset_max and (snapshot := self._read(offset)) is not None:
                 return offset, snapshot
         return None
 
-    def replay_start(self, offset_max: int, first_offset: int) -> tuple[int, Snapshot]:
+    def replay_start(self, offset_max: int, first_offset: int) -> tuple[int, ProducerSnapshot]:
         """Return the offset and the state from which to replay a log up to ``offset_max``. The
         log's files begin at ``first_offset``. Raises OSError."""
-        offset, snapshot = self.newest(offset_max) or (first_offset, Snapshot())
+        offset, snapshot = self.newest(offset_max) or (first_offset, ProducerSnapshot())
         snapshot.forget_markers(first_offset, offset)
         return offset, snapshot
 
@@ -186,7 +186,7 @@ class ProducerSnapshots:
                 snapshot.aborted = snapshot.aborted.including(entries).part(end_offset=offset)
                 write_checkpoint(self._files, self._path(offset), encode_snapshot(snapshot))
 
-    def _read(self, offset: int) -> Snapshot | None:
+    def _read(self, offset: int) -> ProducerSnapshot | None:
         try:
             payload = read_checkpoint(self._files, self._path(offset))
             return None if payload is None else decode_snapshot(payload)

@@ -50,10 +50,10 @@ from millstream_server.storage.model.errors import (
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker
-from millstream_server.storage.model.producers import APPEND, ProducerState, Verdict
-from millstream_server.storage.model.retention import Expired
-from millstream_server.storage.model.run import Run
-from millstream_server.storage.model.snapshot import Snapshot, aborted_by
+from millstream_server.storage.model.producers import APPEND, ProducerState, SequenceVerdict
+from millstream_server.storage.model.retention import ExpiredPart
+from millstream_server.storage.model.run import BatchRun
+from millstream_server.storage.model.snapshot import ProducerSnapshot, aborted_by
 from millstream_server.storage.model.unstable import UnstableTransactions
 
 # Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
@@ -151,7 +151,7 @@ class Log(LogFiles):
         self._used_ms = {}
 
     # -- appending: event loop --------------------------------------------------------------------
-    def check_producers(self, headers: Sequence[BatchHeader], now_ms: int) -> list[Verdict]:
+    def check_producers(self, headers: Sequence[BatchHeader], now_ms: int) -> list[SequenceVerdict]:
         """Check the batches of one request for duplicates and sequence gaps, as if they were
         appended in order (invariant 21).
 
@@ -337,7 +337,7 @@ class Log(LogFiles):
         """
         return self._reader.read(offset, bytes_max, end_offset, verified=verified)
 
-    def read_recent(self, offset: int, bytes_max: int, end_offset: int) -> Run | None:
+    def read_recent(self, offset: int, bytes_max: int, end_offset: int) -> BatchRun | None:
         """Return frames that are kept in memory, within the same limits as ``read``.
 
         Returns None unless a kept batch begins at ``offset`` and fits. The checksums of these
@@ -356,7 +356,7 @@ class Log(LogFiles):
             batch.next_offset == end_offset <= self.written_end_offset
             and len(batch.frame) <= bytes_max
         ):
-            return Run(batch.frame, offset, end_offset, batch.is_kafka, offset)
+            return BatchRun(batch.frame, offset, end_offset, batch.is_kafka, offset)
         return join_recent(
             self._recent, offset, bytes_max, min(end_offset, self.written_end_offset)
         )
@@ -418,7 +418,7 @@ class Log(LogFiles):
             now_ms, end_offset, by_size=by_size, lasting_bytes=lasting_bytes
         )
 
-    def expired(self, config: LogConfig, now_ms: int) -> Expired:
+    def expired(self, config: LogConfig, now_ms: int) -> ExpiredPart:
         """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""
         return self.retention.expired(config, now_ms)
 
@@ -482,9 +482,9 @@ class Log(LogFiles):
         """Encode a snapshot of the producer state as of an offset. The result is empty if there
         were no producers. Call this on the event loop."""
         self.trim_producers()
-        snapshot = Snapshot(self.producers, self.aborted).before(offset)
+        snapshot = ProducerSnapshot(self.producers, self.aborted).before(offset)
         producers = snapshot.producers.newest(_PRODUCERS_SENT_MAX)
-        return encode_snapshot(Snapshot(producers)) if len(producers) else b""
+        return encode_snapshot(ProducerSnapshot(producers)) if len(producers) else b""
 
     def restart(self, offset: int, producers: bytes = b"") -> int:
         """Durably delete all records and restart the log at ``offset``.
@@ -494,7 +494,7 @@ class Log(LogFiles):
         ``producers`` is a snapshot of the producer state as of that offset. Returns the new log end
         offset. Raises LogBusyError while appends are in flight.
         """
-        snapshot = decode_snapshot(producers) if producers else Snapshot()
+        snapshot = decode_snapshot(producers) if producers else ProducerSnapshot()
         return self._truncate(partial(self._truncation.restart, offset, snapshot))
 
     def evicted_part(self) -> EvictedPart | None:
@@ -509,7 +509,7 @@ class Log(LogFiles):
         This log must be a prefix of the leader's, and end below the end of ``part``. The result,
         the errors and ``producers`` are as for ``restart``.
         """
-        snapshot = decode_snapshot(producers) if producers else Snapshot()
+        snapshot = decode_snapshot(producers) if producers else ProducerSnapshot()
         return self._truncate(partial(self._truncation.skip_evicted, part, snapshot))
 
     def _truncate(self, truncate: Callable[[], int]) -> int:

@@ -25,7 +25,7 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
 from millstream_server.storage.model.errors import LogChangedError, OffsetOutOfRangeError
 from millstream_server.storage.model.retention import last_append_ms
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.segment import Segment
 
@@ -182,7 +182,7 @@ class LogCleaner:
         files = self._files
         files.snapshots.forget_markers(end_offset)
         with files.lock:
-            written = Snapshot(files.written_producers, files.aborted)
+            written = ProducerSnapshot(files.written_producers, files.aborted)
             written.forget_markers(end_offset, files.written_end_offset)
             files.aborted = written.aborted
 

@@ -40,7 +40,7 @@ from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.health import DirectoryHealth
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
 
@@ -73,7 +73,7 @@ class LogState(Struct, frozen=True):
     end_offset: int
     recovery_point: int
     epochs: EpochHistory
-    snapshot: Snapshot
+    snapshot: ProducerSnapshot
     corruption: LogDamagedError | None = None
     compacted: CompactionCheckpoint = NOT_COMPACTED
     evicted_end: int = 0
@@ -150,10 +150,10 @@ class LogFiles:
         with self.lock:
             return self.written_end_offset, self.written_producers.copy()
 
-    def written_snapshot(self) -> tuple[int, Snapshot]:
+    def written_snapshot(self) -> tuple[int, ProducerSnapshot]:
         """Like ``written_state``, but include the aborted transactions."""
         with self.lock:
-            snapshot = Snapshot(self.written_producers.copy(), self.aborted.part())
+            snapshot = ProducerSnapshot(self.written_producers.copy(), self.aborted.part())
             return self.written_end_offset, snapshot
 
     # -- failures --------------------------------------------------------------------------------

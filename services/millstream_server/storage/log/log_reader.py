@@ -12,7 +12,7 @@ from typing import NoReturn
 from millstream_server.sealing.format.jobs import Failed, FailureKind, Filled, Result
 from millstream_server.storage.log.filled_spans import FilledSpan
 from millstream_server.storage.log.log_files import LogFiles
-from millstream_server.storage.log.sealed_reads import Fill, read_sealed
+from millstream_server.storage.log.sealed_reads import RequestedFill, read_sealed
 from millstream_server.storage.model.errors import (
     LogChangedError,
     OffsetOutOfRangeError,
@@ -66,7 +66,7 @@ class LogReader:
             raise_read_failure(files, segment, offset, generation, error)
 
 
-def accept_fill(files: LogFiles, fill: Fill, result: Result) -> FilledSpan | None:
+def accept_fill(files: LogFiles, fill: RequestedFill, result: Result) -> FilledSpan | None:
     """Cache and return the batches that a worker has rebuilt. Returns None after a failure that
     a retry of the read resolves, such as a replaced file. Raises StorageError."""
     if isinstance(result, Failed):

@@ -25,7 +25,7 @@ from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.retention import (
-    Expired,
+    ExpiredPart,
     LogPart,
     SegmentFacts,
     excess_bytes_max,
@@ -33,7 +33,7 @@ from millstream_server.storage.model.retention import (
     size_once_sealed,
     start_after_retention,
 )
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.batch_spans import BatchSpans
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.segment import Segment
@@ -89,7 +89,7 @@ class LogRetention:
             files.directory.retention_due.add(files.key)
         return max(0, before - files.segments.size_bytes)
 
-    def expired(self, config: LogConfig, now_ms: int) -> Expired:
+    def expired(self, config: LogConfig, now_ms: int) -> ExpiredPart:
         """Estimate what retention would delete with this configuration."""
         files = self._files
         files.check()
@@ -97,7 +97,7 @@ class LogRetention:
         facts, end_offset = self._all_facts(segments, now_ms), segments[-1].tail.next_offset
         start = self._due_start(segments, facts, config, end_offset, now_ms)
         size_bytes = self._bytes_below(start) - self._bytes_below(files.start_offset)
-        return Expired(start - files.start_offset, size_bytes)
+        return ExpiredPart(start - files.start_offset, size_bytes)
 
     def delete_before(self, offset: int) -> int:
         """Delete the records below ``offset``, and return the new log start offset."""
@@ -404,7 +404,7 @@ class LogRetention:
         except OSError as error:
             raise files.error_for("reading a segment", error) from error
         with files.lock:
-            snapshot = Snapshot(files.written_producers, files.aborted).before(offset)
+            snapshot = ProducerSnapshot(files.written_producers, files.aborted).before(offset)
         if not snapshot.is_empty:
             try:
                 files.snapshots.write(offset, snapshot, first=offset)

@@ -68,7 +68,7 @@ from millstream_server.storage.segment.segment import LOG_SUFFIX, Segment
 _WORKER_PREFIX = "sealing-"
 
 
-class Backlog(NamedTuple):
+class UnsealedBacklog(NamedTuple):
     """The part of a log that is not sealed."""
 
     rolled_bytes: int
@@ -149,12 +149,14 @@ class LogSealer:
         """True if any segment is sealed."""
         return any(segment.name.is_sealed for segment in self._files.segments.all)
 
-    def backlog(self) -> Backlog:
+    def backlog(self) -> UnsealedBacklog:
         """Return the size and the age of the records that are not sealed."""
         *rolled, active = self._files.segments.all
         plain = [segment for segment in rolled if not segment.name.is_sealed]
         oldest = plain[0] if plain else active
-        return Backlog(sum(segment.size for segment in plain), active.size, oldest.first_append_ms)
+        return UnsealedBacklog(
+            sum(segment.size for segment in plain), active.size, oldest.first_append_ms
+        )
 
     def sealed_sizes(self) -> tuple[int, int]:
         """Return the size of the sealed records, and the disk space that they take."""

@@ -10,7 +10,7 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.evicted import EvictedPart
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 
 
@@ -30,7 +30,7 @@ class LogTruncation:
         if files.has_evicted and offset < files.evicted_end:
             # The producer state at that offset is unknown, so the log is replicated again.
             self.truncate_to(files.evicted_end)
-            return self.restart(min(offset, files.start_offset), Snapshot())
+            return self.restart(min(offset, files.start_offset), ProducerSnapshot())
         if offset < files.written_end_offset:
             self._truncate(self._before_reopened_transactions(offset))
         try:
@@ -86,7 +86,7 @@ class LogTruncation:
             raise files.fail_directory("truncating a log", error) from error
         files.update_checkpoint()
 
-    def restart(self, offset: int, snapshot: Snapshot) -> int:
+    def restart(self, offset: int, snapshot: ProducerSnapshot) -> int:
         """Delete all records and restart the log at ``offset``, which is returned.
 
         The new log start offset is saved first, then the records are deleted, and then the leader
@@ -126,7 +126,7 @@ class LogTruncation:
             raise files.fail_directory("restarting a log", error) from error
         return offset
 
-    def skip_evicted(self, part: EvictedPart, snapshot: Snapshot) -> int:
+    def skip_evicted(self, part: EvictedPart, snapshot: ProducerSnapshot) -> int:
         """Remove all segments and continue the log at the end of ``part``, which is returned.
 
         The offset checkpoint commits the change, and recovery completes it after a crash. The log
@@ -148,7 +148,7 @@ class LogTruncation:
         files.update_checkpoint()
         return offset
 
-    def _save_skipped(self, part: EvictedPart, snapshot: Snapshot) -> None:
+    def _save_skipped(self, part: EvictedPart, snapshot: ProducerSnapshot) -> None:
         """The leader's epochs also describe this log, and recovery drops those beyond its end."""
         files, history = self._files, self._files.epochs
         try:
@@ -189,7 +189,7 @@ class LogTruncation:
         except OSError as error:
             raise files.error_for("lowering the recovery point", error) from error
 
-    def _reset_end(self, end_offset: int, snapshot: Snapshot) -> None:
+    def _reset_end(self, end_offset: int, snapshot: ProducerSnapshot) -> None:
         files = self._files
         files.generation += 1
         self._times.forget()
@@ -197,7 +197,7 @@ class LogTruncation:
         files.synced_end_offset = min(files.synced_end_offset, end_offset)
         files.written_producers, files.aborted = snapshot.producers, snapshot.aborted
 
-    def _replay_producers(self, end_offset: int) -> Snapshot:
+    def _replay_producers(self, end_offset: int) -> ProducerSnapshot:
         """Rebuild the producer state as of an offset, from the latest snapshot and the batch
         headers after it.
 

@@ -4,7 +4,7 @@ of a log get them without a file read."""
 from collections import deque
 
 from millstream_server.storage.model.appends import StagedBatch
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 # The approximate memory that a kept batch needs in addition to its frame.
 _OVERHEAD_BYTES = 600
@@ -41,7 +41,7 @@ class RecentBatches:
 
 def join_recent(
     of_log: BatchesByOffset, offset: int, bytes_max: int, end_offset: int
-) -> Run | None:
+) -> BatchRun | None:
     """Return the consecutive batches from ``offset`` that fit, or None if there are none."""
     frames, has_kafka, next_offset = [], False, offset
     while (batch := of_log.get(next_offset)) is not None and batch.next_offset <= end_offset:
@@ -51,4 +51,4 @@ def join_recent(
         frames.append(batch.frame)
         has_kafka |= batch.is_kafka
         next_offset = batch.next_offset
-    return Run(b"".join(frames), offset, next_offset, has_kafka, offset) if frames else None
+    return BatchRun(b"".join(frames), offset, next_offset, has_kafka, offset) if frames else None

@@ -62,7 +62,7 @@ from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import LogDamagedError
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.health import is_temporary
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.names import SegmentName, in_use
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import (
@@ -139,7 +139,7 @@ class LogRecovery:
         self._evicted_end = offsets.evicted_end if offsets else 0
         self._evicted: EvictedPart | None = None
         self._recovery_point = offsets.recovery_point if offsets else 0
-        self._replayed = Snapshot()
+        self._replayed = ProducerSnapshot()
         self._known_epochs = epochs
         self._old_epochs_path: str | None = None
         self._epochs = EpochHistory()
@@ -318,7 +318,7 @@ class LogRecovery:
             _, self._replayed = self._snapshots.replay_start(offset, offset)
         else:  # The existing producer state may come from records that were deleted from this log.
             self._snapshots.drop_above(-1)
-            self._replayed = Snapshot()
+            self._replayed = ProducerSnapshot()
         segment = Segment(self._files, self._folder, SegmentName(offset))
         segment.create()
         self._files.sync_directory(self._folder)

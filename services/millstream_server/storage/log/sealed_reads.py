@@ -27,7 +27,7 @@ from millstream_server.storage.segment.sealed_segment import SealedSegment
 _JOB_BATCHES_MAX = 1024
 
 
-class Fill(Struct, frozen=True):
+class RequestedFill(Struct, frozen=True):
     """A job that a read has asked for, and the state of the log at that time."""
 
     job: FillJob
@@ -42,7 +42,7 @@ class Fill(Struct, frozen=True):
 class UnfilledError(StorageError):
     """The read must be retried, after a worker has been given a job."""
 
-    def __init__(self, fill: Fill) -> None:
+    def __init__(self, fill: RequestedFill) -> None:
         super().__init__("the records are sealed, and have not been rebuilt yet")
         self.fill = fill
 
@@ -97,7 +97,7 @@ def _fill(
     end_offset: int,
     *,
     is_ahead: bool = False,
-) -> Fill:
+) -> RequestedFill:
     generation, start, frames = files.generation, segment.position_of(offset), []
     wanted = max(bytes_max, files.directory.filled.fill_bytes(files.key, offset))
     with segment.store.reading() as file:
@@ -107,7 +107,7 @@ def _fill(
             if wanted <= 0 or header.next_offset >= end_offset or len(frames) == _JOB_BATCHES_MAX:
                 break
     job = FillJob(segment.parquet_path, b"".join(frames), single_group=True)
-    return Fill(job, segment, offset, generation, is_ahead)
+    return RequestedFill(job, segment, offset, generation, is_ahead)
 
 
 def _outline_frames(file: File, start: int, end: int) -> Iterator[tuple[BatchHeader, bytes, int]]:

@@ -42,7 +42,7 @@ SEQUENCE_MODULUS = 1 << 31
 BATCHES_KEPT = 5
 
 
-class Decision(Enum):
+class SequenceDecision(Enum):
     """The outcome of checking a batch's producer epoch and sequence numbers."""
 
     APPEND = "append"
@@ -54,11 +54,11 @@ class Decision(Enum):
     TRANSACTION_OPEN = "transaction open"
 
 
-class Verdict(NamedTuple):
+class SequenceVerdict(NamedTuple):
     """The decision about a batch. For a DUPLICATE_HIT, the offsets and the timestamp are those of
     the original append. For every other decision they are None."""
 
-    decision: Decision
+    decision: SequenceDecision
     base_offset: int | None = None
     last_offset: int | None = None
     append_timestamp_ms: int | None = None
@@ -143,15 +143,17 @@ class ProducerState(Struct, frozen=True, gc=False):
         return None
 
 
-APPEND = Verdict(Decision.APPEND)
-_DUPLICATE = Verdict(Decision.DUPLICATE)
-_UNKNOWN_PRODUCER = Verdict(Decision.UNKNOWN_PRODUCER)
-_OUT_OF_ORDER = Verdict(Decision.OUT_OF_ORDER)
-_INVALID_EPOCH = Verdict(Decision.INVALID_EPOCH)
-_TRANSACTION_OPEN = Verdict(Decision.TRANSACTION_OPEN)
+APPEND = SequenceVerdict(SequenceDecision.APPEND)
+_DUPLICATE = SequenceVerdict(SequenceDecision.DUPLICATE)
+_UNKNOWN_PRODUCER = SequenceVerdict(SequenceDecision.UNKNOWN_PRODUCER)
+_OUT_OF_ORDER = SequenceVerdict(SequenceDecision.OUT_OF_ORDER)
+_INVALID_EPOCH = SequenceVerdict(SequenceDecision.INVALID_EPOCH)
+_TRANSACTION_OPEN = SequenceVerdict(SequenceDecision.TRANSACTION_OPEN)
 
 
-def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = False) -> Verdict:
+def decide(
+    state: ProducerState | None, header: BatchHeader, *, expired: bool = False
+) -> SequenceVerdict:
     """Check a batch against its producer's state. If ``expired`` is set, only the state's epoch is
     used. A producer with an open transaction never expires."""
     if state is not None and state.open is not None:
@@ -170,7 +172,9 @@ def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = 
     return verdict
 
 
-def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool) -> Verdict:
+def _by_sequence(
+    state: ProducerState | None, header: BatchHeader, expired: bool
+) -> SequenceVerdict:
     sequence = header.base_sequence
     if state is not None and header.producer_epoch < state.epoch:
         return _INVALID_EPOCH
@@ -183,8 +187,8 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     last = header.last_sequence
     for batch in state.batches:
         if batch.first_sequence == sequence and batch.last_sequence == last:
-            return Verdict(
-                Decision.DUPLICATE_HIT,
+            return SequenceVerdict(
+                SequenceDecision.DUPLICATE_HIT,
                 batch.base_offset,
                 batch.last_offset,
                 batch.append_timestamp_ms,
@@ -234,7 +238,7 @@ class ProducerTable:
 
     __hash__ = None  # type: ignore[assignment]
 
-    def check(self, header: BatchHeader, *, expired: bool = False) -> Verdict:
+    def check(self, header: BatchHeader, *, expired: bool = False) -> SequenceVerdict:
         """Check one batch. The result is always APPEND for a non-idempotent producer (id 0)."""
         if header.producer_id == 0:
             return APPEND
@@ -242,7 +246,7 @@ class ProducerTable:
 
     def check_all(
         self, headers: Sequence[BatchHeader], expired: Container[int] = ()
-    ) -> list[Verdict]:
+    ) -> list[SequenceVerdict]:
         """Check batches as if they were appended in order, without changing the state."""
         if len(headers) == 1:
             return [self.check(headers[0], expired=headers[0].producer_id in expired)]
@@ -257,7 +261,9 @@ class ProducerTable:
                 stale.discard(header.producer_id)
         return verdicts
 
-    def recheck_trimmed(self, header: BatchHeader, verdict: Verdict, start_offset: int) -> Verdict:
+    def recheck_trimmed(
+        self, header: BatchHeader, verdict: SequenceVerdict, start_offset: int
+    ) -> SequenceVerdict:
         """Correct the verdict for the retry of a batch that a trim has divided. A replica that has
         replayed such a batch remembers its retained part, which begins at or below the log start
         offset."""
@@ -269,7 +275,9 @@ class ProducerTable:
             is_retained_part = 0 <= base_offset < batch.base_offset <= start_offset
             if is_retained_part and batch.last_sequence == header.last_sequence:
                 offsets = base_offset, batch.last_offset
-                return Verdict(Decision.DUPLICATE_HIT, *offsets, batch.append_timestamp_ms)
+                return SequenceVerdict(
+                    SequenceDecision.DUPLICATE_HIT, *offsets, batch.append_timestamp_ms
+                )
         return verdict
 
     def advance(

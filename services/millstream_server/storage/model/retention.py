@@ -27,7 +27,7 @@ class SegmentFacts(NamedTuple):
     append_timestamp_ms: int
 
 
-class Expired(NamedTuple):
+class ExpiredPart(NamedTuple):
     """The part of a log that exceeds its retention limits."""
 
     record_count: int

@@ -7,7 +7,7 @@ from msgspec import Struct
 from millstream_server.storage.model.aborted import AbortedTransaction
 
 
-class Run(Struct, frozen=True, gc=False):
+class BatchRun(Struct, frozen=True, gc=False):
     """Framed batches as they are stored in a file. ``data`` is empty if nothing was readable."""
 
     data: bytes

@@ -9,7 +9,7 @@ from millstream_server.storage.model.markers import is_marker, read_marker
 from millstream_server.storage.model.producers import ProducerState, ProducerTable, TransactionStart
 
 
-class Snapshot(Struct):
+class ProducerSnapshot(Struct):
     """The producer state and the aborted transactions that result from the batches below an
     offset."""
 
@@ -28,7 +28,7 @@ class Snapshot(Struct):
             if is_marker(header) and (entry := aborted_by(header, state)) is not None:
                 self.aborted.add(entry)
 
-    def before(self, offset: int) -> "Snapshot":
+    def before(self, offset: int) -> "ProducerSnapshot":
         """Return the state as of an earlier offset, from which the later batches can be replayed.
         See ``ProducerState.before`` for its limits."""
         producers = self.producers.before(offset)
@@ -37,7 +37,7 @@ class Snapshot(Struct):
             state = producers.get(producer_id) or ProducerState(0, ())
             start = TransactionStart(first_offset, state.last_append_ms)
             producers.put(producer_id, replace(state, open=start))
-        return Snapshot(producers, self.aborted.part(end_offset=offset))
+        return ProducerSnapshot(producers, self.aborted.part(end_offset=offset))
 
     def forget_markers(self, end_offset: int, own_offset: int) -> bool:
         """Forget the transactions whose markers may be missing from the log below ``end_offset``.

@@ -23,7 +23,7 @@ from millstream_server.storage.model.errors import MalformedAppendError
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import Marker, marker_batch
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.segment import LOG_SUFFIX
 
@@ -39,9 +39,9 @@ class LogSeed:
         self._target = f"{directory.path}/{key.folder_name}"
         self._folder = self._segment_path = ""
         self._segment_bytes = self._start_offset = self.end_offset = 0
-        self._snapshot = Snapshot()
+        self._snapshot = ProducerSnapshot()
 
-    def begin(self, history: EvictedPart, snapshot: Snapshot) -> None:
+    def begin(self, history: EvictedPart, snapshot: ProducerSnapshot) -> None:
         """Begin at the end of ``history``, with the producer state as of that offset. If the
         history starts above its end, the first batches are below the log start offset."""
         self._folder = unused_path(self._files, self._target, DELETED_SUFFIX)

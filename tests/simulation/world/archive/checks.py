@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from millstream_metadata.image import Image
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from tests.checker.archives import Manifest, garbage, published_head
 from tests.simulation.world.archive.store import ARCHIVE_CONFIG
 from tests.simulation.world.backups.secrets import is_secret
@@ -109,14 +109,14 @@ class ArchiveChecks:
     # Objects
 
     def _bucket_changes(self, operation: str, key: str) -> None:
-        if ".backup" not in key and (stem := Stem.parse(key)):
+        if ".backup" not in key and (stem := ObjectStem.parse(key)):
             self._note_needed()
             if operation == "put":
                 self._check_put(key, stem)
             else:
                 self._check_deletion(key)
 
-    def _check_put(self, key: str, stem: Stem) -> None:
+    def _check_put(self, key: str, stem: ObjectStem) -> None:
         if "/topics/" in key:
             if key.endswith(".head.json") and key not in self._versions:
                 self._note("uncommitted-published", key)

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.broker.resources.config import ArchiveConfig
 from tests.fakes.memory_store import Faults, MemoryBucket, MemoryStore
 from tests.simulation.world.process import Process
@@ -75,7 +75,7 @@ class _Store(MemoryStore):
         existed = key in objects
         try:
             if operation == "get" and self._archive.fails_download(key):
-                raise StoreError(Cause.UNREACHABLE, "injected fault (download)")
+                raise StoreError(StoreErrorCause.UNREACHABLE, "injected fault (download)")
             return await super()._apply(operation, key, effect)
         except MissingObjectError:
             raise

@@ -7,7 +7,7 @@ from contextlib import closing
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.search.scan.batch_source import BatchSource
+from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.search.workers import Workers

@@ -6,7 +6,7 @@ import pytest
 
 from millstream import InvalidConfigError, InvalidRequestError, search, search_counts
 from millstream._search.request import counts_request
-from millstream_server.search.request import starting_position
+from millstream_server.search.gather.request import starting_position
 
 NOW_MS = 1_700_000_000_000
 

@@ -14,7 +14,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.decisions.reassignments import decommissioning
 from millstream_metadata.partitions.placement import even_out, raise_replication
-from millstream_metadata.partitions.redundancy import Layout
+from millstream_metadata.partitions.redundancy import BrokerLayout
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
@@ -201,7 +201,7 @@ def test_raising_all_topics_keeps_their_replicas_and_spreads_the_new_ones(world)
 
 
 def test_a_partition_counts_as_crowded_exactly_if_a_better_spread_exists(world):
-    layout = Layout(world.racks, world.racks)
+    layout = BrokerLayout(world.racks, world.racks)
     best = world.best(world.factor)
     for replicas in combinations(world.racks, world.factor):
         assert layout.is_crowded(replicas) == (world.cost(replicas) > best)

@@ -5,14 +5,15 @@ from pathlib import Path
 import pytest
 
 from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata import security_records as records
 from millstream_metadata.decisions.nodes import decide_log_topics
 from millstream_metadata.decisions.version import VersionLimit, check_proposable
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.metadata_version import LOG_TOPICS_VERSION
-from millstream_metadata.security import acls, records
+from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.log_topics import ClusterLogTopics
-from millstream_metadata.security.state import Acl
+from millstream_metadata.security_state import Acl
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.controller_service_pb2 import Registration
 from tests.fakes import metadata_images as images

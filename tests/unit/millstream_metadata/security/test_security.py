@@ -5,14 +5,15 @@ import random
 import pytest
 
 from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata import security_records as records
 from millstream_metadata.decisions.decide import SESSIONS_PER_OWNER_MAX, decide
 from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_metadata.security import acls, records
+from millstream_metadata.security import acls
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_metadata.security.log_topics import ClusterLogTopics
-from millstream_metadata.security.state import Acl, SecurityState
+from millstream_metadata.security_state import Acl, SecurityState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as command
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest

@@ -5,16 +5,16 @@ from random import Random
 
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.backup.format.names import checkpoints_folder
-from millstream_server.backup.format.point import PartitionBackup, Point
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup
 from millstream_server.backup.loader import BackupLoader
-from millstream_server.backup.rounds.checkpoints import Checkpoints
+from millstream_server.backup.rounds.checkpoints import CheckpointStore
 from millstream_server.backup.rounds.progress import RoundCheckpoint
 from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.manifests import FOLDER
 from tests.fakes.memory_store import MemoryStore
 
 GOLDEN = Path(__file__).with_name("golden") / "checkpoint-with-erasure-id.json"
-PREVIOUS = Point(
+PREVIOUS = BackupPoint(
     cluster_id="cluster", sequence=4, cut_ms=1_800_000_000_000, metadata=b"", topics=()
 )
 MANIFEST = b'{"format_version":1,"start_offset":7,"log_start_offset":7,"end_offset":7}'
@@ -34,7 +34,7 @@ CHECKPOINT = RoundCheckpoint(
 
 
 def checkpoints_in(store):
-    return Checkpoints(BackupLoader(store), FOLDER.root, PREVIOUS, 5, Random(0))
+    return CheckpointStore(BackupLoader(store), FOLDER.root, PREVIOUS, 5, Random(0))
 
 
 async def test_a_checkpoint_is_written_as_in_the_golden_file():

@@ -13,9 +13,9 @@ from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from millstream_raft.consensus import ENTRY_BYTES_MAX
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.backup.format.names import MANIFEST, new_stem
-from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, TopicBackup
 from millstream_server.backup.restoring.cluster import ClusterImport
-from millstream_server.backup.restoring.topics import LEADER_EPOCH_STEP, Restore
+from millstream_server.backup.restoring.topics import LEADER_EPOCH_STEP, PointRestore
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 
@@ -53,8 +53,8 @@ def plan_of(image, age_ms=0, backups=()):
         for topic_id, topic in image.topics.items()
     )
     metadata = export_metadata(image)
-    point = Point(cluster_id="c", sequence=1, cut_ms=0, metadata=metadata, topics=topics)
-    return ClusterImport(Restore("file:///b", "c/r", point, age_ms))
+    point = BackupPoint(cluster_id="c", sequence=1, cut_ms=0, metadata=metadata, topics=topics)
+    return ClusterImport(PointRestore("file:///b", "c/r", point, age_ms))
 
 
 def imported(plan, image=None, steps=None):

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from millstream.record import CorruptBatchError, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.backup.copying.plan import Limits
-from millstream_server.backup.format.manifest import Chunk, Gap
+from millstream_server.backup.copying.plan import BackupLimits
+from millstream_server.backup.format.manifest import BackupChunk, BackupGap
 from millstream_server.backup.garbage import delete_all, find_garbage
-from millstream_server.backup.verification import verify
+from millstream_server.backup.integrity.verification import verify
 from millstream_server.storage.batches.compacted_batches import BatchCompactor
 from tests.fakes.backed_up_log import RETENTION_MS, SMALL, BackedUpLog, inline
 from tests.fakes.manifests import FOLDER
@@ -51,11 +51,15 @@ async def test_second_copy_uploads_only_new_records(world):
     world.log.sealed_ranges = [range(20)]
     await world.copy()
     assert (await world.entries())[:2] == before
-    assert await world.layout() == [(ArchivedSegment, 0, 10), (Chunk, 10, 15), (Chunk, 15, 20)]
+    assert await world.layout() == [
+        (ArchivedSegment, 0, 10),
+        (BackupChunk, 10, 15),
+        (BackupChunk, 15, 20),
+    ]
 
 
 async def test_many_small_copies_leave_few_chunks():
-    world = BackedUpLog(Limits())
+    world = BackedUpLog(BackupLimits())
     for _ in range(150):
         world.append()
         await world.copy()
@@ -73,7 +77,7 @@ async def test_archived_segments_and_pages_replace_chunks(world):
     *shared, rest = (await world.manifest()).spans
     assert world.archive.head.pages
     assert shared == list(world.archive.head.spans)
-    assert (type(rest), rest.base_offset) == (Chunk, 16)
+    assert (type(rest), rest.base_offset) == (BackupChunk, 16)
     assert await world.restored() == world.log.committed()
 
 
@@ -89,14 +93,14 @@ async def test_trimmed_records_stay_for_the_retention_period(world, is_archived)
     for world.now_ms, start in ((5, 0), (RETENTION_MS + 4, 0), (RETENTION_MS + 5, 4)):
         await world.copy()
         assert list(await world.restored()) == list(range(start, 10))
-    assert await world.layout() == [(ArchivedSegment if is_archived else Chunk, 4, 10)]
+    assert await world.layout() == [(ArchivedSegment if is_archived else BackupChunk, 4, 10)]
 
 
 async def test_records_that_are_trimmed_during_a_copy_become_a_gap(world):
     world.append(10)
     world.log.after_read = lambda: setattr(world.log, "start", 6)
     await world.copy()
-    assert await world.layout() == [(Gap, 0, 6), (Chunk, 6, 10)]
+    assert await world.layout() == [(BackupGap, 0, 6), (BackupChunk, 6, 10)]
     assert world.backup.log_start_offset == 6
 
 

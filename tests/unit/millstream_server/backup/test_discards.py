@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.archive.binding import marker_key
+from millstream_server.archive.marker.binding import marker_key
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.orphans import orphaned_sequences
 from millstream_server.backup.points import NoSingleBackupError, find_backup

@@ -7,7 +7,7 @@ from millstream.record import parse_header
 from millstream_server.backup import divergence
 from millstream_server.backup.divergence import LogAgreement
 from millstream_server.backup.separate.foreign_metadata import foreign_topics
-from millstream_server.backup.source import LogState
+from millstream_server.backup.source import CapturedLogState
 from millstream_server.storage.batches.compacted_batches import without_producer
 from millstream_server.storage.model.epochs import EpochStart
 from tests.fakes.backup_points import LED, backup_to, cut_of, object_name, point_of, topic_id
@@ -43,7 +43,7 @@ def test_only_older_points_may_be_published_beside_the_recorded_one():
 )
 def test_offsets_and_epochs_show_lost_records(start_offset, end_offset, epochs, has_lost):
     starts = tuple(EpochStart(*each) for each in epochs)
-    state = LogState(log_start_offset=start_offset, end_offset=end_offset, epochs=starts)
+    state = CapturedLogState(log_start_offset=start_offset, end_offset=end_offset, epochs=starts)
     assert divergence.has_lost_records(backup_to(10, last_epoch=1), state) == has_lost
     empty = backup_to(10, start_offset=10, log_start_offset=10)
     assert not divergence.has_lost_records(empty, state)

@@ -3,10 +3,10 @@
 import pytest
 
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.backup.defects import first_defect
-from millstream_server.backup.format.manifest import Chunk
+from millstream_server.backup.format.manifest import BackupChunk
 from millstream_server.backup.garbage import delete_all, find_garbage
-from millstream_server.backup.verification import verify
+from millstream_server.backup.integrity.defects import first_defect
+from millstream_server.backup.integrity.verification import verify
 from tests.fakes.backed_up_log import RETENTION_MS, BackedUpLog, inline
 from tests.fakes.manifests import FOLDER
 
@@ -45,7 +45,7 @@ async def test_a_chunk_stays_until_its_archived_segment_is_intact(
     await assert_restorable(world)
     assert list(map(FOLDER.key, world.defects)) == [key]
     kinds = [type(entry) for entry in await world.entries()]
-    assert kinds == [Chunk] + [ArchivedSegment] * (segment_count - 1)
+    assert kinds == [BackupChunk] + [ArchivedSegment] * (segment_count - 1)
 
     world.bucket.objects.pop(key, None)
     world.bucket.put(key, content)

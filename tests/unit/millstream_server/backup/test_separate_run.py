@@ -8,15 +8,15 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.copying.copier import Copier
+from millstream_server.backup.copying.copier import LogCopier
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.format.point import decode_point, encode_point
+from millstream_server.backup.integrity.verification import verify
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import newest_point
 from millstream_server.backup.rounds import round as rounds
 from millstream_server.backup.separate.guard import DivergedBackupError
 from millstream_server.backup.separate.tickets import RunTicket
-from millstream_server.backup.verification import verify
 from tests.fakes.backed_up_cluster import ROOT, BackedUpCluster, restored_values
 from tests.fakes.backed_up_log import inline
 from tests.fakes.memory_store import Faults, MemoryStore
@@ -215,7 +215,9 @@ async def test_verification_finds_the_mixture_that_version_0_4_could_write(origi
     [(folder, backup)] = point.partitions(ROOT)
     original.log.capture()
     plan = CopyPlan(sequence=point.sequence + 1, now_ms=0, retention_ms=1)
-    mixed = await Copier(loader, inline, Random(0), None).copy(folder, backup, original.log, plan)
+    mixed = await LogCopier(loader, inline, Random(0), None).copy(
+        folder, backup, original.log, plan
+    )
     point = replace(point, topics=(replace(point.topics[0], partitions=(mixed,)),))
     [mixture] = (await verify(loader, ROOT, point, inline)).mixtures
     assert mixture.startswith("logs:0: the record at offset 2 ")

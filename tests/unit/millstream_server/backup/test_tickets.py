@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from millstream_server.backup.format.names import new_stem
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.garbage import is_collectable
 from millstream_server.backup.points import newest_point, publish_point, write_point
 from millstream_server.backup.separate.tickets import RunTicket
@@ -49,7 +49,9 @@ async def back_up(store, *, may_die=True):
     if may_die and random.random() < 0.1:
         return
     listed = " ".join(names).encode()
-    point = Point(cluster_id="", sequence=ticket.sequence, cut_ms=0, metadata=listed, topics=())
+    point = BackupPoint(
+        cluster_id="", sequence=ticket.sequence, cut_ms=0, metadata=listed, topics=()
+    )
     await publish_point(store, ROOT, await write_point(store, ROOT, point, random), point)
     if newest := await ticket.release():
         await store.pause()

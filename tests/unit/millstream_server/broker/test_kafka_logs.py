@@ -15,15 +15,15 @@ from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.resources.conversions import Conversions
 from millstream_server.broker.resources.runs import measure
 from millstream_server.broker.state.appends import Append
-from millstream_server.cli.segments.inspection import inspect_segment
-from millstream_server.cli.segments.records import batch_records
+from millstream_server.cli.commands.nodes.segments.inspection import inspect_segment
+from millstream_server.cli.commands.nodes.segments.records import batch_records
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.checkpoints import folder_checkpoints
 from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import DiskFullError, LogDamagedError, NewerFormatError
 from millstream_server.storage.model.follower import take_frames
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from tests.fakes.compacting import compact
 from tests.fakes.kafka_batches import (
     MIB,
@@ -180,7 +180,11 @@ def test_a_new_replica_of_a_compacted_log_knows_the_next_sequence(apart_ms):
     assert copy.records()[:-1] == list(enumerate(sent, 1))[2:]
     headers = [kafka(sent, producer_id=4, sequence=first).header for first in (60, 80, 75)]
     decisions = [one.decision for one in copy.log.check_producers(headers, 0)]
-    assert decisions == [Decision.OUT_OF_ORDER, Decision.OUT_OF_ORDER, Decision.APPEND]
+    assert decisions == [
+        SequenceDecision.OUT_OF_ORDER,
+        SequenceDecision.OUT_OF_ORDER,
+        SequenceDecision.APPEND,
+    ]
 
 
 def test_unwrapping_sets_offset_and_epoch_and_copies_no_records():

@@ -89,7 +89,7 @@ def test_serve_imports_no_other_command_and_no_client(tmp_path):
         "millstream._producer.sync_producer",
         "millstream_server.cli.admin",
         "millstream_server.cli.records",
-        "millstream_server.cli.segments",
+        "millstream_server.cli.commands.nodes.segments",
         "millstream_server.local_cluster",
     }
 

@@ -1,13 +1,13 @@
 """The limits that requests are checked against."""
 
-from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.admission import GroupAdmission
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 
 
 def test_the_poll_interval_of_a_member_is_not_capped():
-    admission, longest_ms = Admission(CoordinatorConfig()), 2**31 - 1
+    admission, longest_ms = GroupAdmission(CoordinatorConfig()), 2**31 - 1
     member = MemberMetadata(
         topics=("a",), session_timeout_ms=9_000, rebalance_timeout_ms=longest_ms
     )

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.coordinator.groups.handlers.classic_membership import IdGiven, Sender
-from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined
+from millstream_server.coordinator.groups.handlers.classic_membership import ClaimedMember, IdGiven
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import ClassicJoinReply
 from millstream_server.coordinator.groups.state.group import GroupState
 from tests.fakes.classic_shard import ClassicShard
 from tests.fakes.group_shard import REBALANCE_MS
@@ -57,7 +57,7 @@ class Member:
                 self.member_id = ""
         elif isinstance(answer, IdGiven):
             self.member_id = answer.member_id
-        elif isinstance(answer, Joined):
+        elif isinstance(answer, ClassicJoinReply):
             self.joined, self.member_id = answer, answer.member_id
             assert answer.protocol in self.options["names"]
             assert self.told.setdefault(answer.generation, answer.protocol) == answer.protocol
@@ -70,7 +70,7 @@ class Member:
         if self.joined is None:
             return False
         try:
-            sender = Sender("g", self.member_id, self.joined.generation, self.instance_id)
+            sender = ClaimedMember("g", self.member_id, self.joined.generation, self.instance_id)
             self.shard.core.classic.check_commit(sender, self.shard.now)
         except ServiceError:
             return False

@@ -13,7 +13,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
+from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import (
@@ -267,7 +267,7 @@ async def test_a_shard_that_failed_is_loaded_after_its_last_write_was_decided(
     waiting = asyncio.ensure_future(runtime.call(commit(7)))
     await asyncio.sleep(0.02)
 
-    def broken(core: GroupShard, _: Any) -> Result[None]:
+    def broken(core: GroupShard, _: Any) -> GroupResult[None]:
         raise RuntimeError("as the test says")
 
     with pytest.raises(ServiceError, match="INTERNAL"):
@@ -286,7 +286,7 @@ async def test_changes_of_a_handler_that_fails_are_dropped(
     runtime = await serving(take(1))
     await runtime.call(commit(7))
 
-    def broken(core: GroupShard, _: Any) -> Result[None]:
+    def broken(core: GroupShard, _: Any) -> GroupResult[None]:
         GroupResultBuilder(core.state).emit(GroupMetadataRecord("half", GroupMetadata(5)))
         raise RuntimeError("as the test says")
 
@@ -360,7 +360,7 @@ async def test_what_changes_in_the_cluster_is_not_missed_without_a_session(
     await serving(runtime)
     session[0] = False
     told = []
-    runtime.change(lambda core, _: told.append(core) or Result(None))
+    runtime.change(lambda core, _: told.append(core) or GroupResult(None))
     assert told == [runtime.core]
 
 

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.coordinator.groups.handlers.classic_membership import Sender
+from millstream_server.coordinator.groups.handlers.classic_membership import ClaimedMember
 from millstream_server.coordinator.groups.handlers.transaction_offsets import (
     JoinedCommit,
     TransactionDecision,
@@ -16,7 +16,7 @@ from tests.fakes.group_shard import JOBS, LOGS, refused
 from tests.fakes.polling_member import Member, settle
 
 FIRST = (LOGS.topic_id, 0)
-NOBODY = Sender("g", "", -1)
+NOBODY = ClaimedMember("g", "", -1)
 both_protocols = pytest.mark.parametrize("kafka", [True, False], ids=["kafka", "grpc"])
 
 
@@ -275,9 +275,9 @@ def test_a_classic_member_needs_the_current_generation_and_its_instance_id(shard
     assert shard.add(7, by=sender(member, "i")) == []  # Kafka accepts this before SyncGroup too.
     assert shard.add(7, by=NOBODY) == []
     for reason, claimed in {
-        "ILLEGAL_GENERATION": Sender("g", member.member_id, member.generation + 1),
-        "UNKNOWN_MEMBER": Sender("g", "other", member.generation),
-        "FENCED_INSTANCE": Sender("g", "other", member.generation, "i"),
+        "ILLEGAL_GENERATION": ClaimedMember("g", member.member_id, member.generation + 1),
+        "UNKNOWN_MEMBER": ClaimedMember("g", "other", member.generation),
+        "FENCED_INSTANCE": ClaimedMember("g", "other", member.generation, "i"),
     }.items():
         with refused(reason):
             shard.add(7, by=claimed)
@@ -286,9 +286,9 @@ def test_a_classic_member_needs_the_current_generation_and_its_instance_id(shard
 @both_protocols
 def test_a_member_may_use_any_epoch_since_it_received_a_partition(shard, kafka):
     (one,) = settle(shard, Member(shard, "a"))
-    first = Sender("g", "a", one.epoch)
+    first = ClaimedMember("g", "a", one.epoch)
     _, other = settle(shard, one, Member(shard, "b"))
-    second, kept, moved = Sender("g", "a", one.epoch), one.using, other.using
+    second, kept, moved = ClaimedMember("g", "a", one.epoch), one.using, other.using
     for stale in (first, second):
         with refused("FENCED_MEMBER_EPOCH"):
             shard.add(7, kafka=kafka, by=stale, at=moved)
@@ -298,17 +298,17 @@ def test_a_member_may_use_any_epoch_since_it_received_a_partition(shard, kafka):
     shard.take_over()
     assert shard.add(7, kafka=kafka, by=first, at=kept) == []
     assert shard.add(7, kafka=kafka, by=second, at=kept) == []
-    assert shard.add(7, kafka=kafka, by=Sender("g", "a", one.epoch), at=kept | moved) == []
-    for stale in (first, second, Sender("g", "a", one.epoch + 1)):
+    assert shard.add(7, kafka=kafka, by=ClaimedMember("g", "a", one.epoch), at=kept | moved) == []
+    for stale in (first, second, ClaimedMember("g", "a", one.epoch + 1)):
         with refused("FENCED_MEMBER_EPOCH"):
             shard.add(7, kafka=kafka, by=stale, at=moved)
     with refused("UNKNOWN_MEMBER"):
-        shard.add(7, kafka=kafka, by=Sender("g", "b", other.epoch), at=moved)
+        shard.add(7, kafka=kafka, by=ClaimedMember("g", "b", other.epoch), at=moved)
 
 
 def test_only_a_kafka_member_may_commit_for_a_partition_that_no_member_owns(shard):
     (member,) = settle(shard, Member(shard, "a"))
-    claimed, elsewhere = Sender("g", "a", member.epoch), [(JOBS.topic_id, 0)]
+    claimed, elsewhere = ClaimedMember("g", "a", member.epoch), [(JOBS.topic_id, 0)]
     assert shard.add(7, by=claimed, at=elsewhere) == []
     with refused("FENCED_MEMBER_EPOCH"):
         shard.add(7, kafka=False, by=claimed, at=elsewhere)
@@ -316,7 +316,7 @@ def test_only_a_kafka_member_may_commit_for_a_partition_that_no_member_owns(shar
 
 def test_a_static_member_is_fenced_once_it_has_left(shard):
     (member,) = settle(shard, Member(shard, "a", "i"))
-    claimed = Sender("g", "a", member.epoch, "i")
+    claimed = ClaimedMember("g", "a", member.epoch, "i")
     member.leave(temporary=True)
     with refused("UNKNOWN_MEMBER"):
         shard.add(7, by=claimed)

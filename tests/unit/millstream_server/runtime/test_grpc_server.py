@@ -16,7 +16,7 @@ from millstream_server.runtime.rpc.callers import PRINCIPAL, Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.waiting import until
 
@@ -118,8 +118,8 @@ async def test_a_response_that_is_too_large_gets_an_error_with_a_reason() -> Non
         return bytes(int(request))
 
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=False)
-    row = Row("DescribeLogDirs", answer, Operation.NONE, always(), parse=bytes)
-    server.table.add(Service(BROKER_SERVICE.descriptor, row), None)
+    row = MethodRow("DescribeLogDirs", answer, Operation.NONE, always(), parse=bytes)
+    server.table.add(ServiceRows(BROKER_SERVICE.descriptor, row), None)
     await server.start()
     options = [("grpc.max_receive_message_length", -1)]
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}", options=options) as channel:
@@ -135,8 +135,8 @@ async def test_a_response_that_is_too_large_gets_an_error_with_a_reason() -> Non
 async def call_publish(handler: Callable[..., Any], **options: Any) -> None:
     """Make one call to a plaintext port with this handler."""
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=False)
-    row = Row("Publish", handler, Operation.NONE, always())
-    server.table.add(Service(BROKER_SERVICE.descriptor, row), None)
+    row = MethodRow("Publish", handler, Operation.NONE, always())
+    server.table.add(ServiceRows(BROKER_SERVICE.descriptor, row), None)
     await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         await channel.unary_unary(BROKER_SERVICE.path("Publish"))(b"", **options)

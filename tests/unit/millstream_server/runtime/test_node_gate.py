@@ -23,7 +23,7 @@ from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import PRINCIPAL, Caller, Callers
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
-from millstream_server.runtime.rpc.rows import PUBLIC_PREFIXES, Row, Service
+from millstream_server.runtime.rpc.rows import PUBLIC_PREFIXES, MethodRow, ServiceRows
 from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of, with_handlers
@@ -184,9 +184,9 @@ async def test_methods_of_future_services_are_internal_by_default(port: Port) ->
     """Only the methods of public packages are open to everyone."""
     descriptor, name = INTERNAL_METHOD.containing_service, INTERNAL_METHOD.name
 
-    def future_service(operation: Operation) -> Service:
-        row = Row(name, port.handler_of(INTERNAL_METHOD), operation, always())
-        return Service(descriptor, row, name="millstream_next.v1.Service")
+    def future_service(operation: Operation) -> ServiceRows:
+        row = MethodRow(name, port.handler_of(INTERNAL_METHOD), operation, always())
+        return ServiceRows(descriptor, row, name="millstream_next.v1.Service")
 
     with pytest.raises(ValueError, match="must be CLUSTER_ACTION"):
         future_service(Operation.READ)

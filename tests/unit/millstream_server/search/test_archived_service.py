@@ -11,7 +11,7 @@ from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.search import leaders
+from millstream_server.search.gather import leaders
 from millstream_server.search.standing.service import StandingQueries
 from millstream_server.search.standing.windows.model import StandingQuery
 from millstream_server.search.workers import Workers
@@ -20,7 +20,7 @@ from tests.fakes.archiving_brokers import NEVER_MS, ArchivingBrokers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.standing_cluster import outcome
-from tests.unit.millstream_server.search.test_sealed_results import (
+from tests.unit.millstream_server.search.scan.test_sealed_results import (
     random_record,
     random_request,
 )

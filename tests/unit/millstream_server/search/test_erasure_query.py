@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.language.erasure_query import (
     ErasureQuery,
     LineContent,
@@ -75,7 +75,7 @@ async def test_a_scan_separates_the_matches_from_the_further_records(stored, bat
 )
 def test_only_text_that_is_not_negated_has_the_wider_reach(query, is_erased):
     headers = [("file", b"/test/app.log"), ("host", b"a\tb"), ("__stream__", b"2,0,250000")]
-    line = Line("logs", b"customer-7", b"login with hunter2", headers)
+    line = ParsedLine("logs", b"customer-7", b"login with hunter2", headers)
     assert ErasureQuery(query, anywhere=True).erases(line) == is_erased
 
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from tests.fakes.memory_search import MemoryCluster
 
 NESTED = json.dumps({"type": "job", "err": {"type": "Error", "all": [{"http": {"status": 502}}]}})
@@ -16,7 +16,7 @@ NESTED = json.dumps({"type": "job", "err": {"type": "Error", "all": [{"http": {"
 def finds(text, value):
     query, data = parse_query(text), value.encode("utf-8", "surrogateescape")
     is_candidate = Prefilter(query.required()).positions_in(data) != []
-    return is_candidate and query.matches(Line("logs", None, data, ()))
+    return is_candidate and query.matches(ParsedLine("logs", None, data, ()))
 
 
 @pytest.mark.parametrize("value", [NESTED, json.dumps({"log": NESTED, "stream": "stdout"})])

@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.search.language.patterns import Pattern
-from tests.fakes.disguised_lines import MUTATIONS
+from millstream_server.search.language.patterns import Regex
+from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -33,7 +33,7 @@ PIECES = (
     ],
 )
 def test_literals_are_found_anywhere_in_a_pattern(pattern, literals):
-    assert Pattern(pattern).literals() == literals
+    assert Regex(pattern).literals() == literals
 
 
 def test_a_match_has_the_literals_and_is_found_within_a_longer_text():
@@ -43,7 +43,7 @@ def test_a_match_has_the_literals_and_is_found_within_a_longer_text():
     for _ in range(4000):
         source = "".join(random.choices(PIECES, k=random.randint(1, 6)))
         try:
-            pattern = Pattern(source)
+            pattern = Regex(source)
         except ValueError:
             continue
         literals = pattern.literals()
@@ -62,8 +62,8 @@ def test_the_enclosing_text_contains_every_value_of_a_field():
         for sample in row.samples:
             mutated = random.choice(list(MUTATIONS.values()))(random, sample.text)
             value = wrap(random.choice((sample.text, mutated))).encode()
-            line = Line("t", b"a key", value, [("service", b"a header")])
-            for field in map(Field, {"message", "exception", "key", "topic", *line.names()}):
+            line = ParsedLine("t", b"a key", value, [("service", b"a header")])
+            for field in map(LineField, {"message", "exception", "key", "topic", *line.names()}):
                 if (around := field.enclosing_text(line)) is not None:
                     checked += 1
                     assert all(text in around for text in field.texts(line)), (field.name, value)

@@ -9,15 +9,15 @@ from random import Random
 import pytest
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan import absent_texts, disguises, excerpts, needles
-from millstream_server.search.scan.batch_source import BatchSource
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.prefilter import absent_literals, escapes, excerpts, literals
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.scan import scan
 from tests.fakes import stored_batches
-from tests.fakes.disguised_lines import MUTATIONS, queries_about
+from tests.fakes.escaped_lines import MUTATIONS, queries_about
 from tests.fakes.kafka_batches import NOW_MS
 from tests.log_formats import WRAPPERS
 
@@ -54,17 +54,17 @@ def whole(text):
 @pytest.mark.full
 @every_format
 def test_every_set_of_literals_finds_a_line_that_matches(row, monkeypatch):
-    monkeypatch.setattr(needles, "_CALLS_WITHOUT_EXCERPTS", 0)
+    monkeypatch.setattr(literals, "_CALLS_WITHOUT_EXCERPTS", 0)
     random, hits = Random(row.name), 0
     for value in values_of(random, row):
         # Rare and frequent escapes and format literals are found in different ways.
-        monkeypatch.setattr(disguises, "_PLACES_MAX", random.choice((0, 999)))
-        monkeypatch.setattr(needles, "_DENSE_FORMAT_BYTES", random.choice((1, 9999)))
+        monkeypatch.setattr(escapes, "_PLACES_MAX", random.choice((0, 999)))
+        monkeypatch.setattr(literals, "_DENSE_FORMAT_BYTES", random.choice((1, 9999)))
         monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", random.choice((1, 50)))
         monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", random.choice((0, 999)))
-        monkeypatch.setattr(absent_texts, "_BYTES_PER_WINDOW", random.choice((1, 50, 9999)))
-        monkeypatch.setattr(absent_texts, "_WINDOW_BYTES", random.randint(1, 40))
-        line = Line("t", None, value, ())
+        monkeypatch.setattr(absent_literals, "_BYTES_PER_WINDOW", random.choice((1, 50, 9999)))
+        monkeypatch.setattr(absent_literals, "_WINDOW_BYTES", random.randint(1, 40))
+        line = ParsedLine("t", None, value, ())
         for text in queries_about(random, line):
             query, prefilters = compiled(text)
             if query.matches(line):
@@ -77,10 +77,10 @@ def test_every_set_of_literals_finds_a_line_that_matches(row, monkeypatch):
 @pytest.mark.sampled
 @every_format
 def test_a_scan_finds_the_same_lines_as_parsing_every_line(row, monkeypatch):
-    monkeypatch.setattr(needles, "_DENSE_BYTES", 1)
+    monkeypatch.setattr(literals, "_DENSE_BYTES", 1)
     random = Random(f"scan/{row.name}")
     values = values_of(random, row)
-    lines = [Line("t", None, value, ()) for value in values]
+    lines = [ParsedLine("t", None, value, ()) for value in values]
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     data = stored_batches.framed(random.choice(stored_batches.FORMATS)(records))
     derived = [random.choice(queries_about(random, line)) for line in random.sample(lines, 8)]
@@ -127,7 +127,7 @@ def test_usual_lines_that_do_not_match_are_not_parsed(query, text):
 def test_a_cut_off_colour_code_does_not_hide_the_next_record(escape, cut_off, text, word):
     before = (f"{escape}[32mINFO{escape}[0m paid. " * 500 + escape + cut_off).encode()
     query, [prefilter] = compiled(f'"{word}"')
-    assert query.matches(Line("t", None, text.encode(), ()))
+    assert query.matches(ParsedLine("t", None, text.encode(), ()))
     assert any(at >= len(before) for at in prefilter.positions_in(before + text.encode()))
 
 
@@ -135,7 +135,7 @@ def test_a_cut_off_colour_code_does_not_hide_the_next_record(escape, cut_off, te
 def test_a_word_is_located_at_any_distance_from_binary_data(word, monkeypatch):
     monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", 100)
     monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", 0)
-    monkeypatch.setattr(needles, "_DENSE_BYTES", 1)
+    monkeypatch.setattr(literals, "_DENSE_BYTES", 1)
     random, literal = Random(word), word.encode()
     # The folded forms of the last two have other lengths.
     parts = (literal, b"\xff", b"\xe2", b"\x1b\0", b"\\n", "\u023a".encode(), "\u2126".encode())
@@ -190,7 +190,7 @@ def test_one_coded_level_is_found_among_many_named_levels(text):
     usual = b'{"level":"INFO"}{"level":"DEBUG"}{"level":"WARN"}' * 3000
     query = parse_query("level>=error")
     prefilter = Prefilter(query.required())
-    assert query.matches(Line("t", None, text.encode(), ()))
+    assert query.matches(ParsedLine("t", None, text.encode(), ()))
     assert prefilter.positions_in(usual) == prefilter.positions_in(usual) == []
     positions = prefilter.positions_in(usual + text.encode() + usual)
     assert any(0 <= at - len(usual) < len(text) for at in positions)

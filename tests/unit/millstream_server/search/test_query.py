@@ -5,11 +5,11 @@ from itertools import product
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
 from millstream_server.search.language.parser import QueryError, parse_query
 from millstream_server.search.language.values import normalized, quoted_value
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 
 LINE = {
     "time": "2026-01-31T12:00:00.000Z",
@@ -31,7 +31,7 @@ LINE = {
 def matches(text, value=LINE, key=b"web-1", headers=(("host.name", b"web-1"),)):
     data = value if isinstance(value, bytes) else json.dumps(value).encode()
     query = parse_query(text)
-    found = query.matches(Line("logs.shop", key, data, headers))
+    found = query.matches(ParsedLine("logs.shop", key, data, headers))
     stored = b"".join([data, key, *(name.encode() + content for name, content in headers)])
     assert not found or Prefilter(query.required()).positions_in(stored) != []
     return found
@@ -152,7 +152,7 @@ def test_every_letter_is_found_by_its_other_cases():
 
 
 def test_a_matched_text_is_right_where_folding_changes_the_length():
-    line = Line("t", None, "Maße der Straße sind OK".encode(), ())
+    line = ParsedLine("t", None, "Maße der Straße sind OK".encode(), ())
     assert list(parse_query("strasse ok").matched_texts(line)) == ["Straße", "OK"]
 
 
@@ -235,7 +235,7 @@ def test_the_condition_of_a_group_finds_exactly_the_equal_values():
 
 def test_the_matched_texts_keep_their_spelling():
     query = parse_query("GRÖ service=SHOP message~id=. NOT cart (nope OR get)")
-    line = Line("t", None, json.dumps(LINE).encode(), ())
+    line = ParsedLine("t", None, json.dumps(LINE).encode(), ())
     assert set(query.matched_texts(line)) == {"Grö", "shop", "id=7", "GET"}
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_server.security.quotas.accounting import TokenBucket, select
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.security.state import QuotaEntity
+from millstream_metadata.security_state import QuotaEntity
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.rpc.account import BYTES_IN, WRITING
 from millstream_server.runtime.rpc.callers import Caller

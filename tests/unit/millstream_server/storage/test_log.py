@@ -14,7 +14,7 @@ from millstream_server.storage.model.errors import (
     OffsetOutOfRangeError,
     StaleEpochError,
 )
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 SMALL = LogConfig(preallocate_bytes=0, segment_bytes=2000, index_interval_bytes=300)
@@ -171,10 +171,10 @@ def test_producers_are_remembered_across_kill_and_clean_stop() -> None:
     headers = [make_batch(producer_id=11, base_sequence=n).header for n in (28, 30, 31, 40)]
     expected = [verdict.decision for verdict in appender.log.check_producers(headers, 0)]
     assert expected == [
-        Decision.DUPLICATE_HIT,
-        Decision.APPEND,
-        Decision.APPEND,
-        Decision.OUT_OF_ORDER,
+        SequenceDecision.DUPLICATE_HIT,
+        SequenceDecision.APPEND,
+        SequenceDecision.APPEND,
+        SequenceDecision.OUT_OF_ORDER,
     ]
     files = appender.files.copy()
     appender.directory.close()
@@ -197,12 +197,12 @@ def test_lost_snapshots_cost_a_replay_and_nothing_else() -> None:
 def test_silent_producers_expire_in_answers_only() -> None:
     appender = Appender(config=LogConfig(preallocate_bytes=0, producer_expiry_ms=1000))
     first, second = (make_batch(producer_id=2, base_sequence=n) for n in (0, 1))
-    assert appender.log.check_producers([first.header], 0)[0].decision is Decision.APPEND
+    assert appender.log.check_producers([first.header], 0)[0].decision is SequenceDecision.APPEND
     appender.append(first)
     state = appender.log.producers.copy()
-    assert appender.log.check_producers([second.header], 10)[0].decision is Decision.APPEND
+    assert appender.log.check_producers([second.header], 10)[0].decision is SequenceDecision.APPEND
     late = appender.log.check_producers([second.header], 2000)
-    assert late[0].decision is Decision.UNKNOWN_PRODUCER
+    assert late[0].decision is SequenceDecision.UNKNOWN_PRODUCER
     assert appender.log.producers == state
 
 
@@ -216,7 +216,11 @@ def test_a_new_leader_gives_each_producer_one_whole_expiry_time(restarted: bool)
     log.epoch_begun(log.epochs)
     assert log.checks_sequence(2, 9_000)
     retries = [log.check_producers([batch.header], now_ms)[0] for now_ms in (9_000, 10_000, 11_001)]
-    assert [retry.decision is Decision.DUPLICATE_HIT for retry in retries] == [True, True, False]
+    assert [retry.decision is SequenceDecision.DUPLICATE_HIT for retry in retries] == [
+        True,
+        True,
+        False,
+    ]
 
 
 @pytest.mark.parametrize("append_time", [False, True])

@@ -11,8 +11,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
-from millstream_server.storage.model.producers import Decision, ProducerTable
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.producers import ProducerTable, SequenceDecision
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 
 M = 1 << 31
 
@@ -39,48 +39,50 @@ SIX = [header(10 * n, 10, offset=10 * n) for n in range(6)]
 @pytest.mark.parametrize(
     ("before", "batch", "decision"),
     [
-        ([], header(0), Decision.APPEND),
-        ([], header(3), Decision.UNKNOWN_PRODUCER),
-        ([header(0)], header(1), Decision.APPEND),
-        ([header(0)], header(2), Decision.OUT_OF_ORDER),
-        ([header(0)], header(0), Decision.DUPLICATE_HIT),
-        ([header(0, 5)], header(0, 4), Decision.OUT_OF_ORDER),
-        ([header(0, 5)], header(3, 2), Decision.OUT_OF_ORDER),
-        ([header(0)], header(M - 1), Decision.OUT_OF_ORDER),
-        ([header(0)], header(0, epoch=1), Decision.APPEND),
-        ([header(0)], header(1, epoch=1), Decision.OUT_OF_ORDER),
-        ([header(0, epoch=2)], header(1, epoch=1), Decision.INVALID_EPOCH),
-        ([header(0, epoch=2)], header(0, epoch=1), Decision.INVALID_EPOCH),
-        (SIX, header(0, 10), Decision.DUPLICATE),
-        (SIX, header(10, 10), Decision.DUPLICATE_HIT),
-        (SIX, header(55, 10), Decision.OUT_OF_ORDER),
-        (SIX, header(50), Decision.OUT_OF_ORDER),
-        (SIX, header(60), Decision.APPEND),
-        ([header(40, 10), header(50, 10)], header(30, 10), Decision.DUPLICATE),
-        ([header(M - 2, 2)], header(0), Decision.APPEND),
-        ([header(M - 2, 4)], header(2), Decision.APPEND),
-        ([header(M - 2, 4)], header(M - 2, 4), Decision.DUPLICATE_HIT),
-        ([header(M - 1, 1), header(0, 1)], header(M - 2, 1), Decision.DUPLICATE),
+        ([], header(0), SequenceDecision.APPEND),
+        ([], header(3), SequenceDecision.UNKNOWN_PRODUCER),
+        ([header(0)], header(1), SequenceDecision.APPEND),
+        ([header(0)], header(2), SequenceDecision.OUT_OF_ORDER),
+        ([header(0)], header(0), SequenceDecision.DUPLICATE_HIT),
+        ([header(0, 5)], header(0, 4), SequenceDecision.OUT_OF_ORDER),
+        ([header(0, 5)], header(3, 2), SequenceDecision.OUT_OF_ORDER),
+        ([header(0)], header(M - 1), SequenceDecision.OUT_OF_ORDER),
+        ([header(0)], header(0, epoch=1), SequenceDecision.APPEND),
+        ([header(0)], header(1, epoch=1), SequenceDecision.OUT_OF_ORDER),
+        ([header(0, epoch=2)], header(1, epoch=1), SequenceDecision.INVALID_EPOCH),
+        ([header(0, epoch=2)], header(0, epoch=1), SequenceDecision.INVALID_EPOCH),
+        (SIX, header(0, 10), SequenceDecision.DUPLICATE),
+        (SIX, header(10, 10), SequenceDecision.DUPLICATE_HIT),
+        (SIX, header(55, 10), SequenceDecision.OUT_OF_ORDER),
+        (SIX, header(50), SequenceDecision.OUT_OF_ORDER),
+        (SIX, header(60), SequenceDecision.APPEND),
+        ([header(40, 10), header(50, 10)], header(30, 10), SequenceDecision.DUPLICATE),
+        ([header(M - 2, 2)], header(0), SequenceDecision.APPEND),
+        ([header(M - 2, 4)], header(2), SequenceDecision.APPEND),
+        ([header(M - 2, 4)], header(M - 2, 4), SequenceDecision.DUPLICATE_HIT),
+        ([header(M - 1, 1), header(0, 1)], header(M - 2, 1), SequenceDecision.DUPLICATE),
     ],
 )
-def test_verdicts(before: list[BatchHeader], batch: BatchHeader, decision: Decision) -> None:
+def test_verdicts(
+    before: list[BatchHeader], batch: BatchHeader, decision: SequenceDecision
+) -> None:
     assert table_of(*before).check(batch).decision is decision
 
 
 @pytest.mark.parametrize(
     ("before", "batch", "expired", "decision"),
     [
-        ([], header(7), False, Decision.APPEND),
-        ([header(7)], header(8), False, Decision.APPEND),
-        ([header(7)], header(7), False, Decision.DUPLICATE_HIT),
-        ([header(7)], header(6), False, Decision.OUT_OF_ORDER),  # it was never stored
-        (SIX[1:], header(0, 10), False, Decision.OUT_OF_ORDER),
-        ([header(7)], header(9), False, Decision.OUT_OF_ORDER),
-        ([header(7)], header(3, epoch=1), False, Decision.OUT_OF_ORDER),
-        ([header(7)], header(0, epoch=1), False, Decision.APPEND),
-        ([header(7)], header(9), True, Decision.APPEND),
-        ([header(7)], header(7), True, Decision.DUPLICATE_HIT),
-        ([header(7, epoch=1)], header(8), True, Decision.INVALID_EPOCH),
+        ([], header(7), False, SequenceDecision.APPEND),
+        ([header(7)], header(8), False, SequenceDecision.APPEND),
+        ([header(7)], header(7), False, SequenceDecision.DUPLICATE_HIT),
+        ([header(7)], header(6), False, SequenceDecision.OUT_OF_ORDER),  # it was never stored
+        (SIX[1:], header(0, 10), False, SequenceDecision.OUT_OF_ORDER),
+        ([header(7)], header(9), False, SequenceDecision.OUT_OF_ORDER),
+        ([header(7)], header(3, epoch=1), False, SequenceDecision.OUT_OF_ORDER),
+        ([header(7)], header(0, epoch=1), False, SequenceDecision.APPEND),
+        ([header(7)], header(9), True, SequenceDecision.APPEND),
+        ([header(7)], header(7), True, SequenceDecision.DUPLICATE_HIT),
+        ([header(7, epoch=1)], header(8), True, SequenceDecision.INVALID_EPOCH),
     ],
 )
 def test_verdicts_on_kafka_batches(before, batch, expired, decision):
@@ -90,20 +92,22 @@ def test_verdicts_on_kafka_batches(before, batch, expired, decision):
 
 def test_a_hit_names_the_first_append() -> None:
     verdict = table_of(*SIX).check(header(20, 10))
-    assert verdict == (Decision.DUPLICATE_HIT, 20, 29, 520)
+    assert verdict == (SequenceDecision.DUPLICATE_HIT, 20, 29, 520)
 
 
 def test_a_producer_without_id_is_never_checked() -> None:
     table = table_of(header(5, producer_id=0))
     assert len(table) == 0
-    assert table.check(header(9, producer_id=0)).decision is Decision.APPEND
+    assert table.check(header(9, producer_id=0)).decision is SequenceDecision.APPEND
 
 
 def test_expiry_hides_the_window_but_not_the_epoch() -> None:
     table = table_of(header(0, epoch=3), header(1, epoch=3))
-    assert table.check(header(2, epoch=3), expired=True).decision is Decision.UNKNOWN_PRODUCER
-    assert table.check(header(0, epoch=3), expired=True).decision is Decision.APPEND
-    assert table.check(header(0, epoch=2), expired=True).decision is Decision.INVALID_EPOCH
+    assert (
+        table.check(header(2, epoch=3), expired=True).decision is SequenceDecision.UNKNOWN_PRODUCER
+    )
+    assert table.check(header(0, epoch=3), expired=True).decision is SequenceDecision.APPEND
+    assert table.check(header(0, epoch=2), expired=True).decision is SequenceDecision.INVALID_EPOCH
     assert table == table_of(header(0, epoch=3), header(1, epoch=3))
 
 
@@ -111,11 +115,11 @@ def test_batches_of_one_request_are_judged_one_after_another() -> None:
     table = table_of(header(0))
     verdicts = table.check_all([header(0), header(1), header(2), header(9), header(3)])
     assert [verdict.decision for verdict in verdicts] == [
-        Decision.DUPLICATE_HIT,
-        Decision.APPEND,
-        Decision.APPEND,
-        Decision.OUT_OF_ORDER,
-        Decision.APPEND,
+        SequenceDecision.DUPLICATE_HIT,
+        SequenceDecision.APPEND,
+        SequenceDecision.APPEND,
+        SequenceDecision.OUT_OF_ORDER,
+        SequenceDecision.APPEND,
     ]
     assert table == table_of(header(0))
 
@@ -130,7 +134,7 @@ def test_forgetting_drops_producers_below_the_start_that_are_silent_for_long() -
 
 
 def test_a_snapshot_that_is_cut_is_refused() -> None:
-    data = encode_snapshot(Snapshot(table_of(*SIX)))
+    data = encode_snapshot(ProducerSnapshot(table_of(*SIX)))
     assert decode_snapshot(data).producers == table_of(*SIX)
     for size in range(len(data)):
         with pytest.raises(ValueError):
@@ -153,24 +157,32 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
         self.log: list[Row] = []
         self.table = ProducerTable()
 
-    def judge(self, batch: BatchHeader) -> Decision:
+    def judge(self, batch: BatchHeader) -> SequenceDecision:
         mine = [row for row in self.log if row.producer_id == batch.producer_id]
         if not mine:
-            return Decision.APPEND if batch.base_sequence == 0 else Decision.UNKNOWN_PRODUCER
+            return (
+                SequenceDecision.APPEND
+                if batch.base_sequence == 0
+                else SequenceDecision.UNKNOWN_PRODUCER
+            )
         newest = mine[-1].epoch
         if batch.producer_epoch < newest:
-            return Decision.INVALID_EPOCH
+            return SequenceDecision.INVALID_EPOCH
         if batch.producer_epoch > newest:
-            return Decision.APPEND if batch.base_sequence == 0 else Decision.OUT_OF_ORDER
+            return (
+                SequenceDecision.APPEND
+                if batch.base_sequence == 0
+                else SequenceDecision.OUT_OF_ORDER
+            )
         mine = [row for row in mine if row.epoch == newest]
         if batch.base_sequence == (mine[-1].last + 1) % M:
-            return Decision.APPEND
+            return SequenceDecision.APPEND
         window = mine[-5:]
         if any((r.first, r.last) == (batch.base_sequence, batch.last_sequence) for r in window):
-            return Decision.DUPLICATE_HIT
+            return SequenceDecision.DUPLICATE_HIT
         if any((batch.last_sequence - r.first) % M <= (r.last - r.first) % M for r in mine[:-5]):
-            return Decision.DUPLICATE  # it ends within a batch below the window
-        return Decision.OUT_OF_ORDER
+            return SequenceDecision.DUPLICATE  # it ends within a batch below the window
+        return SequenceDecision.OUT_OF_ORDER
 
     @rule(
         producer_id=st.integers(1, 2),
@@ -193,12 +205,12 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
         batch = header(first, count, producer_id=producer_id, epoch=epoch, offset=self.end)
         expected = self.judge(batch)
         verdict = self.table.check(batch)
-        if expected is Decision.DUPLICATE:
+        if expected is SequenceDecision.DUPLICATE:
             # A sequence number that is half of the sequence space behind looks as if it were ahead.
-            assert verdict.decision in (Decision.DUPLICATE, Decision.OUT_OF_ORDER)
-        elif count < 4 or verdict.decision is not Decision.DUPLICATE:
+            assert verdict.decision in (SequenceDecision.DUPLICATE, SequenceDecision.OUT_OF_ORDER)
+        elif count < 4 or verdict.decision is not SequenceDecision.DUPLICATE:
             assert verdict.decision is expected
-        if verdict.decision is Decision.APPEND:
+        if verdict.decision is SequenceDecision.APPEND:
             self.table.apply(batch)
             last = batch.last_sequence
             self.log.append(Row(producer_id, epoch, first, last, batch.base_offset))
@@ -221,7 +233,9 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
 
     @invariant()
     def a_snapshot_says_the_same(self) -> None:
-        assert decode_snapshot(encode_snapshot(Snapshot(self.table))).producers == self.table
+        assert (
+            decode_snapshot(encode_snapshot(ProducerSnapshot(self.table))).producers == self.table
+        )
 
 
 ProducersAgainstTheLog.TestCase.settings = settings(max_examples=60, stateful_step_count=40)
@@ -234,9 +248,9 @@ def test_a_run_of_batches_across_the_wrap_is_accepted(first: int, batches: int, 
     table.apply(header(first, count))
     for number in range(1, batches):
         batch = header(first + number * count, count)
-        assert table.check(batch).decision is Decision.APPEND
+        assert table.check(batch).decision is SequenceDecision.APPEND
         table.apply(batch)
-        assert table.check(batch).decision is Decision.DUPLICATE_HIT
+        assert table.check(batch).decision is SequenceDecision.DUPLICATE_HIT
 
 
 @pytest.mark.parametrize("parts", [[header(0, 3, offset=72)], []], ids=["both", "retained"])
@@ -244,5 +258,5 @@ def test_the_retry_of_a_batch_that_a_trim_has_divided_is_a_duplicate(parts) -> N
     table = table_of(*parts, header(3, 2, offset=75))
     retry = header(0, 5)._replace(attributes=ATTRIBUTE_KAFKA)
     verdict = table.check(retry)
-    assert table.recheck_trimmed(retry, verdict, 75)[:3] == (Decision.DUPLICATE_HIT, 72, 76)
-    assert table.recheck_trimmed(retry, verdict, 72).decision is Decision.OUT_OF_ORDER
+    assert table.recheck_trimmed(retry, verdict, 75)[:3] == (SequenceDecision.DUPLICATE_HIT, 72, 76)
+    assert table.recheck_trimmed(retry, verdict, 72).decision is SequenceDecision.OUT_OF_ORDER

@@ -12,7 +12,7 @@ from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochStart
 from millstream_server.storage.model.errors import DiskFullError, LogDamagedError
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import Appender, make_batch
@@ -335,7 +335,7 @@ def test_rule_21_a_cut_down_to_the_start_forgets_no_producer_of_deleted_records(
     appender.directory.close()
     for one in (appender, killed, Appender(appender.files)):
         [verdict] = one.log.check_producers([first.header], 0)
-        assert verdict.decision is Decision.DUPLICATE_HIT
+        assert verdict.decision is SequenceDecision.DUPLICATE_HIT
 
 
 def test_a_restart_interrupted_by_a_full_disk_leaves_an_empty_log_without_epochs() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.storage.model.errors import LogChangedError
 from millstream_server.storage.model.evicted import EvictedPart
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.restoring.prepending import load_segment, prepend
 from millstream_server.storage.restoring.seeding import LogSeed
 from tests.fakes.sealed_logs import UNMERGED, crashes_during, reopened, stray_files
@@ -34,7 +34,7 @@ def original():
 def seed(target, original, start=0, seam=SEAM):
     log = original.log
     new = LogSeed(target.directory, log.key, target.config)
-    snapshot = Snapshot(log.producers, log.aborted).before(seam)
+    snapshot = ProducerSnapshot(log.producers, log.aborted).before(seam)
     new.begin(EvictedPart.of(log.epochs, start, seam, 1_000), snapshot)
     new.append(batch for header, batch in batches_of(log) if header.base_offset >= seam)
     new.abort_open_transactions(99, 2_000)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from millstream_server.storage.model.retention import SegmentFacts, start_after_retention
 from tests.fakes.memory_files import Fault
 from tests.fakes.storage import Appender, make_batch
@@ -134,7 +134,7 @@ def test_rule_21_a_retry_of_a_deleted_record_is_not_appended_again() -> None:
     appender.append(first)
     appender.log.delete_before(1)
     [verdict] = appender.log.check_producers([first.header], 0)
-    assert verdict.decision is Decision.DUPLICATE_HIT
+    assert verdict.decision is SequenceDecision.DUPLICATE_HIT
 
 
 def test_records_are_deleted_up_to_any_offset_and_stay_so() -> None:
@@ -247,7 +247,7 @@ def test_rule_22_a_cut_after_a_deletion_within_a_batch_keeps_that_batch_in_mind(
     appender.log.delete_before(2)
     appender.log.truncate_to(4)
     [verdict] = appender.log.check_producers([second.header], 0)
-    assert verdict.decision is Decision.DUPLICATE_HIT
+    assert verdict.decision is SequenceDecision.DUPLICATE_HIT
 
 
 def test_retention_goes_on_after_the_disk_was_too_full_for_a_snapshot() -> None:

@@ -18,7 +18,7 @@ from millstream_server.storage.model.errors import (
     StorageError,
 )
 from millstream_server.storage.model.follower import take_frames
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.memory_files import Fault
@@ -86,7 +86,7 @@ def test_a_new_replica_detects_duplicates_of_merged_batches() -> None:
     verdicts = replicated(appender).log.check_producers(
         [batch.header for batch in (early, *batches[-5:])], 0
     )
-    assert {verdict.decision for verdict in verdicts} == {Decision.DUPLICATE_HIT}
+    assert {verdict.decision for verdict in verdicts} == {SequenceDecision.DUPLICATE_HIT}
 
 
 def test_a_follower_rejects_an_outline() -> None:

@@ -6,7 +6,7 @@ from millstream.record import iterate_frames, parse_header
 from millstream_server.broker.fetch.decoding import Window, decode_run
 from millstream_server.storage.batches.timestamp_types import has_append_time, retyped
 from millstream_server.storage.model.config import LogConfig
-from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.producers import SequenceDecision
 from tests.fakes.compacting import compact, keyed_batch
 from tests.fakes.storage import Appender
 
@@ -70,4 +70,4 @@ def test_a_retry_of_a_marked_batch_is_recognised_after_a_restart(appender):
     for sequence in range(19, 24):
         retry = keyed_batch([(b"k", b"v")], producer_id=7, base_sequence=sequence)
         [verdict] = log.check_producers([retry.header], 0)
-        assert (verdict.decision, verdict.base_offset) == (Decision.DUPLICATE_HIT, sequence)
+        assert (verdict.decision, verdict.base_offset) == (SequenceDecision.DUPLICATE_HIT, sequence)

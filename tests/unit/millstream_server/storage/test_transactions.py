@@ -13,7 +13,7 @@ from millstream_server.storage.checkpoints.producer_snapshot import decode_snaps
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.markers import is_marker
-from millstream_server.storage.model.producers import APPEND, Decision
+from millstream_server.storage.model.producers import APPEND, SequenceDecision
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.transactional_logs import (
@@ -108,7 +108,7 @@ def test_a_retry_after_the_marker_is_a_duplicate_even_if_its_producer_has_expire
     appender.append(batch, marker(7, 1, committed=False))
     for now_ms in (0, 100_000):
         [verdict] = appender.log.check_producers([batch.header], now_ms)
-        assert verdict.decision is Decision.DUPLICATE_HIT
+        assert verdict.decision is SequenceDecision.DUPLICATE_HIT
 
 
 def test_compaction_stops_at_the_last_stable_offset() -> None:
@@ -138,7 +138,11 @@ def test_after_a_marker_with_a_higher_epoch_the_sequence_restarts() -> None:
         ).decision
         for epoch, sequence in ((0, 1), (1, 1), (1, 0))
     ]
-    assert decisions == [Decision.INVALID_EPOCH, Decision.UNKNOWN_PRODUCER, Decision.APPEND]
+    assert decisions == [
+        SequenceDecision.INVALID_EPOCH,
+        SequenceDecision.UNKNOWN_PRODUCER,
+        SequenceDecision.APPEND,
+    ]
 
 
 def test_retention_trims_the_index() -> None:

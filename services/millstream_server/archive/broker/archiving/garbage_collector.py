@@ -12,7 +12,7 @@ from itertools import chain
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.set_aside import pinned_names
 from millstream_server.archive.garbage import GracePeriods, deletable, is_abandoned
-from millstream_server.archive.manifests.format import Head, PageRef
+from millstream_server.archive.manifests.format import ManifestHead, PageRef
 from millstream_server.archive.manifests.names import HEAD
 from millstream_server.archive.store.errors import LOST, StoreError
 
@@ -82,7 +82,7 @@ class ArchiveGarbageCollector:
         by_backup = await self._context.pins.among(self._manifest.folder, names)
         return by_backup | await pinned_names(self._manifest, published)
 
-    async def _sweep(self, head: Head) -> None:
+    async def _sweep(self, head: ManifestHead) -> None:
         context = self._context
         manifest = self._manifest
         published = await manifest.check()

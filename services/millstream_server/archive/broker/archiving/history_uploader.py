@@ -7,15 +7,15 @@ continues at its end. Readers use the backup from there up to the local log star
 from contextlib import suppress
 from functools import partial
 
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers, UnusableFilesError
-from millstream_server.archive.manifests.changes import Change
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.changes import ManifestChange
+from millstream_server.archive.manifests.format import ArchivedSegment, ManifestHead, ObjectRef
+from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.archive.store.errors import StoreError
-from millstream_server.backup.format.manifest import Entry
+from millstream_server.backup.format.manifest import BackupEntry
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.sealing.format.jobs import Failed, PlainSource, RewriteJob, SealedSource
@@ -58,9 +58,11 @@ class HistoryUploader(SegmentTransfers):
                 break  # The next run reports the failure, after this progress has been committed.
             offset = copied[-1].end_offset
         if copied:
-            await manifest.change(head, Change(start_offset=start_offset, segments=tuple(copied)))
+            await manifest.change(
+                head, ManifestChange(start_offset=start_offset, segments=tuple(copied))
+            )
 
-    async def _copy(self, head: Head | None, wanted: range) -> ArchivedSegment:
+    async def _copy(self, head: ManifestHead | None, wanted: range) -> ArchivedSegment:
         """Write the first of the wanted offsets as one segment."""
         self._manifest.check_led()
         sources = remote_reads(self._context.replicas).access.sources
@@ -79,7 +81,7 @@ class HistoryUploader(SegmentTransfers):
             return await self._seal(listing, entry, wanted, stem)
 
     async def _copy_sealed(
-        self, listing: Listing, entry: ArchivedSegment, stem: Stem
+        self, listing: EntryListing, entry: ArchivedSegment, stem: ObjectStem
     ) -> ArchivedSegment:
         offsets = range(entry.base_offset, entry.end_offset)
         upload = SegmentUpload(stem, offsets, entry.epochs, [*await listing.aborted(entry)])
@@ -95,7 +97,7 @@ class HistoryUploader(SegmentTransfers):
             source = SealedSource(paths, await run_job(self._context.thread, shorten), offsets.stop)
             return await self._send_part(upload, source, entry.size_bytes, lambda _: None)
 
-    async def _fetch(self, listing: Listing, ref: ObjectRef, path: str) -> None:
+    async def _fetch(self, listing: EntryListing, ref: ObjectRef, path: str) -> None:
         position = 0
         async for data in BackupLoader(listing.store.objects).content(listing.folder, ref):
             await run_job(
@@ -104,7 +106,7 @@ class HistoryUploader(SegmentTransfers):
             position += len(data)
 
     async def _seal(
-        self, listing: Listing, first: Entry, wanted: range, stem: Stem
+        self, listing: EntryListing, first: BackupEntry, wanted: range, stem: ObjectStem
     ) -> ArchivedSegment:
         """Seal the batches of an entry, and of the chunks and gaps that follow it."""
         end_offset = first.end_offset

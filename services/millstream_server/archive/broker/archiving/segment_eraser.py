@@ -15,9 +15,9 @@ from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.set_aside import pinned_names, set_aside_pages
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
 from millstream_server.archive.garbage import deletable, is_abandoned
-from millstream_server.archive.manifests.changes import Change
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, encode
-from millstream_server.archive.manifests.names import BACKUP, INDEX, OUTLINE, PARQUET, Stem
+from millstream_server.archive.manifests.changes import ManifestChange
+from millstream_server.archive.manifests.format import ArchivedSegment, ManifestHead, encode
+from millstream_server.archive.manifests.names import BACKUP, INDEX, OUTLINE, PARQUET, ObjectStem
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 
 
@@ -58,7 +58,7 @@ class SegmentEraser:
             head = await manifest.head()
             new = await self._rewritten(head, segment, self._erased, self._clean_listed)
             if new is not segment:
-                await manifest.change(head, Change(segments=(new,)))
+                await manifest.change(head, ManifestChange(segments=(new,)))
                 is_found = True
         return is_found
 
@@ -78,7 +78,11 @@ class SegmentEraser:
         return is_found
 
     async def _rewritten(
-        self, head: Head | None, segment: ArchivedSegment, erased: ErasedOffsets, clean: set[str]
+        self,
+        head: ManifestHead | None,
+        segment: ArchivedSegment,
+        erased: ErasedOffsets,
+        clean: set[str],
     ) -> ArchivedSegment:
         manifest = self._manifest
         is_known = segment.parquet.name in clean
@@ -133,5 +137,5 @@ async def abandoned_segments(manifest: LedManifest) -> list[str]:
 
 
 def _has_records(name: str) -> bool:
-    is_archived = Stem.parse(name) is not None and "/" not in name and BACKUP not in name
+    is_archived = ObjectStem.parse(name) is not None and "/" not in name and BACKUP not in name
     return is_archived and name.endswith((PARQUET, OUTLINE, INDEX))

@@ -2,8 +2,8 @@
 
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
-from millstream_server.archive.manifests.changes import Change
-from millstream_server.archive.manifests.format import Head
+from millstream_server.archive.manifests.changes import ManifestChange
+from millstream_server.archive.manifests.format import ManifestHead
 
 # A client that deletes records constantly causes at most this many trims per archive.upload.ms.
 _TRIMS_PER_UPLOAD = 15
@@ -43,22 +43,22 @@ class ManifestTrimmer:
         first = await context.archive.manifests.segment_at(manifest.folder, head, offset)
         if first is None or first.base_offset > head.start_offset:
             # This commit is separate, so that a rewrite that keeps failing cannot hold it back.
-            await manifest.change(head, Change(start_offset=offset))
+            await manifest.change(head, ManifestChange(start_offset=offset))
             head = await manifest.head()
         if first is not None and first.base_offset < offset:
             offsets = range(offset, first.end_offset)
             rest = await SegmentTransfers(manifest).copy_part(
                 first, offsets, manifest.new_stem(head)
             )
-            await manifest.change(head, Change(start_offset=offset, segments=(rest,)))
+            await manifest.change(head, ManifestChange(start_offset=offset, segments=(rest,)))
         self._next_ms = context.clock.monotonic_ms() + context.config.upload_ms // _TRIMS_PER_UPLOAD
 
-    async def _drop_all(self, head: Head) -> None:
+    async def _drop_all(self, head: ManifestHead) -> None:
         """Keep only the local records, as remote.log.delete.on.disable demands. The manifest's end
         goes back, because the log start offset would follow an empty manifest's."""
         manifest = self._manifest
         replica = self._replica
         await manifest.check()
         offset = await self._context.offsets.delete_in_isr(replica, replica.log.local_start_offset)
-        change = Change(start_offset=offset, end_offset=offset)
+        change = ManifestChange(start_offset=offset, end_offset=offset)
         await manifest.commit(head, change, manifest.new_stem(head), resumes=True)

@@ -8,8 +8,8 @@ into one segment with the offsets 0 to 149, that segment is uploaded too, and re
 from millstream_server.archive.broker.rules.uploads import ArrivalTimes, upload_start
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
-from millstream_server.archive.manifests.changes import Change
-from millstream_server.archive.manifests.format import ArchivedSegment, Head
+from millstream_server.archive.manifests.changes import ManifestChange
+from millstream_server.archive.manifests.format import ArchivedSegment, ManifestHead
 from millstream_server.storage.model.errors import LogChangedError
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
@@ -139,10 +139,14 @@ class SegmentUploader:
                 next_offset = max(next_offset, entry.end_offset)
             done.add(segment)
         if entries:
-            await manifest.change(head, Change(start_offset=start_offset, segments=tuple(entries)))
+            await manifest.change(
+                head, ManifestChange(start_offset=start_offset, segments=tuple(entries))
+            )
         self._pending = [segment for segment in self._pending if segment not in done]
 
-    async def _offsets_to_upload(self, head: Head | None, local: range, next_offset: int) -> range:
+    async def _offsets_to_upload(
+        self, head: ManifestHead | None, local: range, next_offset: int
+    ) -> range:
         archived = [
             range(entry.base_offset, entry.end_offset)
             async for entry in self._manifest.segments(head, local.start, local.stop)
@@ -151,7 +155,7 @@ class SegmentUploader:
         return range(0) if start_offset is None else range(start_offset, local.stop)
 
     async def _upload(
-        self, head: Head | None, segment: SealedSegment, offsets: range
+        self, head: ManifestHead | None, segment: SealedSegment, offsets: range
     ) -> ArchivedSegment | None:
         """Return None if the segment was merged or deleted meanwhile."""
         log = self._replica.log

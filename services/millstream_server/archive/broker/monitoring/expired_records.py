@@ -9,14 +9,14 @@ from copy import copy
 from msgspec.structs import replace
 
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
-from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.manifests.format import Head, PageRef
+from millstream_server.archive.manifests.format import ManifestHead, PageRef
+from millstream_server.archive.manifests.loader import ManifestLoader
 from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.features.archive import ProposedRetention
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.retention import Expired
+from millstream_server.storage.model.retention import ExpiredPart
 
 # Shorter than the deadline of a preview, so that an outage does not hide the other partitions.
 _TIMEOUT_S = 2.0
@@ -28,7 +28,7 @@ async def expired_in_both_tiers(
     log: Log,
     proposed: ProposedRetention,
     lasting_bytes: int | None,
-) -> Expired | None:
+) -> ExpiredPart | None:
     """Return the part of a log that a retention would delete. The log must have an archive pointer.
     Return None if the archive does not respond."""
     pointer = context.cluster.image.archive.pointer(*log.key)
@@ -50,11 +50,11 @@ async def expired_in_both_tiers(
         _bytes_from(head, offset) + log.retention.bytes_from(max(offset, head.end_offset), None)
         for offset in (deleted.start, deleted.stop)
     )
-    return Expired(len(deleted), max(0, before - after))
+    return ExpiredPart(len(deleted), max(0, before - after))
 
 
 async def find_expired_end(
-    manifests: ManifestLoader, folder: PartitionFolder, head: Head, expiry: SegmentExpiry
+    manifests: ManifestLoader, folder: PartitionFolder, head: ManifestHead, expiry: SegmentExpiry
 ) -> int:
     """Return the end offset of the expired segments. A year has hundreds of pages, so a page that
     expires as a whole is not downloaded."""
@@ -69,7 +69,7 @@ async def find_expired_end(
     return expiry.start_offset
 
 
-def _bytes_from(head: Head, offset: int) -> int:
+def _bytes_from(head: ManifestHead, offset: int) -> int:
     return sum(
         span.size_bytes
         * (span.end_offset - max(span.base_offset, offset))

@@ -13,7 +13,13 @@ from millstream_metadata.topics.tiering import REMOTE_STORAGE_ENABLE, lacks_defa
 from millstream_protocol.v1.usage_service_pb2 import ArchiveFault, ArchiveReport
 from millstream_server.archive.broker.monitoring.progress import COPY_ADVICE
 from millstream_server.archive.broker.monitoring.usage import has_tiered_topics, resume_advice
-from millstream_server.cluster.health_rules import Code, Finding, Severity, examples, nodes_are
+from millstream_server.cluster.health_rules import (
+    Finding,
+    FindingCode,
+    Severity,
+    examples,
+    nodes_are,
+)
 from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_duration, format_timestamp
 
@@ -54,32 +60,32 @@ def _check_settings(image: Image, reports: Mapping[int, ArchiveReport]) -> Itera
             f"nothing is archived below metadata version {ARCHIVE_VERSION}: finish the upgrade, "
             "and remove metadata.version.max"
         )
-        yield Finding(Code.ARCHIVE_AWAITS_UPGRADE, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_AWAITS_UPGRADE, Severity.WARNING, text)
     elif lacking_ids and (ids_by_url or has_tiered_topics(image)):
         text = (
             f"{nodes_are(lacking_ids, 'broker')} running without archive.url, and can neither "
             "upload nor read archived records: set it to "
             f"{next(iter(ids_by_url), 'its former value')}, and restart"
         )
-        yield Finding(Code.ARCHIVE_NOT_CONFIGURED, Severity.WARNING, text, lacking_ids)
+        yield Finding(FindingCode.ARCHIVE_NOT_CONFIGURED, Severity.WARNING, text, lacking_ids)
     if len(ids_by_url) > 1:
         # A copy of the archive has the same marker, so the brokers' own checks would accept it.
         uses = (f"{nodes_are(ids, 'broker')} using {url}" for url, ids in ids_by_url.items())
         text = f"{', and '.join(uses)}: give all brokers the same archive.url"
-        yield Finding(Code.ARCHIVE_MISMATCH, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_MISMATCH, Severity.WARNING, text)
 
 
 def _check_access(reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
     for problem, node_ids in _ids_by(reports, lambda report: report.problem).items():
         if problem:
             text = f"{nodes_are(node_ids, 'broker')} unable to use the archive: {problem}"
-            yield Finding(Code.ARCHIVE_UNUSABLE, Severity.WARNING, text, node_ids)
+            yield Finding(FindingCode.ARCHIVE_UNUSABLE, Severity.WARNING, text, node_ids)
     if address := max((report.copy_address for report in reports.values()), default=""):
         text = (
             "deletions from the archive are suspended, because a cluster with a broker at "
             f"{address} also uses it, and one cluster is a copy of the other: {COPY_ADVICE}"
         )
-        yield Finding(Code.ARCHIVE_SHARED, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_SHARED, Severity.WARNING, text)
     cold_urls = [report.url for report in reports.values() if report.has_cold_objects]
     if cold_urls:
         text = (
@@ -87,14 +93,14 @@ def _check_access(reports: Mapping[int, ArchiveReport]) -> Iterator[Finding]:
             "neither read nor restored: move them back to a class that needs no restore before "
             "reading, and correct the lifecycle rule that moved them"
         )
-        yield Finding(Code.ARCHIVE_OBJECT_COLD, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_OBJECT_COLD, Severity.WARNING, text)
     failing = (node_id for node_id, report in sorted(reports.items()) if report.cleanup_fails)
     if node_ids := tuple(node_id for node_id in failing if not reports[node_id].problem):
         text = (
             f"{nodes_are(node_ids, 'broker')} unable to remove deleted topics from the archive: "
             "check the broker's log, and its permission to list and delete objects"
         )
-        yield Finding(Code.ARCHIVE_CLEANUP_FAILING, Severity.WARNING, text, node_ids)
+        yield Finding(FindingCode.ARCHIVE_CLEANUP_FAILING, Severity.WARNING, text, node_ids)
 
 
 def _check_partitions(
@@ -108,15 +114,15 @@ def _check_partitions(
             f"{found.topic} -p {lost.partition} -o {lost.end_offset or 'OFFSET'}`"
             f"{_backup_advice(image, found.topic)}"
         )
-        yield Finding(Code.ARCHIVE_OBJECT_LOST, Severity.CRITICAL, text)
+        yield Finding(FindingCode.ARCHIVE_OBJECT_LOST, Severity.CRITICAL, text)
     if found := _affected(image, (report.stopped for report in reports), may_name):
         advice = resume_advice(found.topic)
         text = f"uploads of {found.text} have stopped: {found.first.reason}; {advice}"
-        yield Finding(Code.ARCHIVE_STOPPED, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_STOPPED, Severity.WARNING, text)
     failed_checks = (report.failed_checks for report in reports if not report.problem)
     if found := _affected(image, failed_checks, may_name):
         text = f"old segments of {found.text} stay on the brokers' disks: {found.first.reason}"
-        yield Finding(Code.ARCHIVE_CHECK_FAILING, Severity.WARNING, text)
+        yield Finding(FindingCode.ARCHIVE_CHECK_FAILING, Severity.WARNING, text)
     yield from _check_backlog(image, reports, may_name)
 
 
@@ -158,7 +164,7 @@ def _check_log_topics(
         f"{' and likewise for the others' if len(skipped) > 1 else ''}, or set it to false for a "
         "topic that should not be archived"
     )
-    yield Finding(Code.ARCHIVE_SKIPS_TOPICS, Severity.WARNING, text)
+    yield Finding(FindingCode.ARCHIVE_SKIPS_TOPICS, Severity.WARNING, text)
 
 
 def _check_backlog(
@@ -179,7 +185,7 @@ def _check_backlog(
     if found := _affected(image, [idle], may_name):
         texts.append(f"the archive cannot be updated for {found.text}: {found.first.reason}")
     if texts:
-        yield Finding(Code.ARCHIVE_BACKLOG, Severity.WARNING, "; ".join(texts))
+        yield Finding(FindingCode.ARCHIVE_BACKLOG, Severity.WARNING, "; ".join(texts))
 
 
 def _affected(

@@ -14,8 +14,8 @@ from millstream_server.broker.features.archive import ArchiveStatus
 from millstream_server.broker.replicas.registry import Replicas
 
 if TYPE_CHECKING:
-    from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.broker.reading.reads import ArchivedReads
+    from millstream_server.archive.marker.binding import ArchiveBinding
     from millstream_server.archive.store.interface import StoreCounters
 
 # The name, the help text, and a function that combines the led partitions of a topic.

@@ -10,9 +10,9 @@ from millstream_server.broker.features.archive import ArchiveStatus
 from millstream_server.runtime.text.time_formats import format_duration
 
 if TYPE_CHECKING:
-    from millstream_server.archive.binding import ArchiveBinding
     from millstream_server.archive.broker.reading.lost_objects import LostObject
     from millstream_server.archive.broker.reading.reads import ArchivedReads
+    from millstream_server.archive.marker.binding import ArchiveBinding
 
 # A burst may delay uploads for this long without a warning.
 _OVERDUE_MS_MAX = 300_000

@@ -4,18 +4,18 @@ the block cache, and the handling of failures. Everything here runs on the event
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from millstream_server.archive.binding import ArchiveBinding
-from millstream_server.archive.broker.reading.listing import Listing, not_archived
+from millstream_server.archive.broker.reading.errors import LostObjectError
+from millstream_server.archive.broker.reading.listing import EntryListing, not_archived
 from millstream_server.archive.broker.reading.lost_objects import LostObject, LostObjectTracker
 from millstream_server.archive.broker.reading.sources import RestoreSources
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
-from millstream_server.archive.cache.block_cache import BlockCache, Lease
+from millstream_server.archive.cache.block_cache import BlockCache, CacheLease
 from millstream_server.archive.cache.folder import CacheFolder
-from millstream_server.archive.manifests.format import ObjectRef, Span
+from millstream_server.archive.manifests.format import ManifestSpan, ObjectRef
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.archive.store.errors import LOST, Cause, StoreError
+from millstream_server.archive.marker.binding import ArchiveBinding
+from millstream_server.archive.store.errors import LOST, StoreError, StoreErrorCause
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.runtime.system.interfaces import T
 from millstream_server.sealing.format.cached import RemoteFile
@@ -58,11 +58,11 @@ class ArchiveAccess:
             max(0, disk.free_bytes + self.cache.size_bytes - needed_bytes) // 2,
         )
 
-    def lease(self, listing: Listing) -> Lease:
+    def lease(self, listing: EntryListing) -> CacheLease:
         """Begin to read through the cache."""
         return self.cache.lease(listing.store.objects)
 
-    def file(self, listing: Listing, entry: Span, part: ObjectRef) -> RemoteFile:
+    def file(self, listing: EntryListing, entry: ManifestSpan, part: ObjectRef) -> RemoteFile:
         """Return an object of an entry. It leaves the cache when its records are deleted."""
         key = listing.folder.key(part.name)
         self._origins[key] = listing.key, entry.base_offset
@@ -92,7 +92,7 @@ class ArchiveAccess:
         is_archived = pointer is not None and pointer.start_offset <= offset < pointer.end_offset
         return source is not None and offset < source.end_offset and not is_archived
 
-    async def listing(self, key: LogKey, offset: int) -> Listing:
+    async def listing(self, key: LogKey, offset: int) -> EntryListing:
         """Return the current manifest that serves an offset. Raises StoreError, and StorageError if
         there is none, as happens while this broker's image is behind."""
         if self.is_restoring(key, offset):
@@ -104,12 +104,14 @@ class ArchiveAccess:
             raise not_archived(offset)
         folder = PartitionFolder.of(image, *key)
         head = await own.wait(own.manifests.head(folder, pointer))
-        return Listing(key, own, folder, head.spans, range(head.start_offset, head.end_offset))
+        return EntryListing(key, own, folder, head.spans, range(head.start_offset, head.end_offset))
 
-    def corrupt(self, listing: Listing, key: str, message: str) -> StoreError:
+    def corrupt(self, listing: EntryListing, key: str, message: str) -> StoreError:
         """Forget an object that fails its checksum, and return the error."""
         self.cache.forget(key)
-        return StoreError(Cause.CORRUPT, f"{listing.store.url}/{key} is corrupt: {message}")
+        return StoreError(
+            StoreErrorCause.CORRUPT, f"{listing.store.url}/{key} is corrupt: {message}"
+        )
 
     async def retrying(self, key: LogKey, offset: int, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run a read that finds its objects through the current manifest, and convert StoreError

@@ -16,7 +16,7 @@ from millstream_server.archive.broker.reading.segments import ArchivedSegments, 
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.sealing.format.jobs import Piece
+from millstream_server.sealing.format.jobs import SegmentPiece
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
@@ -34,7 +34,7 @@ _FAILED_S = 0.5
 
 class _ReadyPiece(Struct, frozen=True):
     segment: OpenSegment
-    piece: Piece
+    piece: SegmentPiece
     since_s: float
 
 

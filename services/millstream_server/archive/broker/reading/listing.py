@@ -6,10 +6,10 @@ from operator import attrgetter
 from msgspec import Struct, field
 
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
-from millstream_server.archive.loader import between
-from millstream_server.archive.manifests.format import PageRef, Span, decode_aborted
+from millstream_server.archive.manifests.format import ManifestSpan, PageRef, decode_aborted
+from millstream_server.archive.manifests.loader import between
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.backup.format.manifest import Entry, Gap, decode_entries
+from millstream_server.backup.format.manifest import BackupEntry, BackupGap, decode_entries
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.epochs import EpochStart
@@ -17,13 +17,13 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 
 
-class Listing(Struct, frozen=True):
+class EntryListing(Struct, frozen=True):
     """The entries that serve some offsets of a log. The methods raise StoreError."""
 
     key: LogKey
     store: WatchedStore
     folder: PartitionFolder
-    spans: Sequence[PageRef | Entry]
+    spans: Sequence[PageRef | BackupEntry]
     # The entries may reach beyond these offsets, but have other records than the log there.
     offsets: range
     is_backup: bool = False
@@ -33,16 +33,16 @@ class Listing(Struct, frozen=True):
     # The leader epochs of a backup, for the empty batches that cover its gaps.
     epochs: Sequence[EpochStart] = ()
 
-    def offsets_of(self, span: Span) -> range:
+    def offsets_of(self, span: ManifestSpan) -> range:
         """Return the offsets that an entry or a page serves."""
         offsets = self.offsets
         return range(max(offsets.start, span.base_offset), min(offsets.stop, span.end_offset))
 
-    def has_erased(self, span: Span) -> bool:
+    def has_erased(self, span: ManifestSpan) -> bool:
         """Return True if an entry may have records that must be left out."""
         return self.erased.overlaps(span.base_offset, span.end_offset)
 
-    async def page(self, ref: PageRef) -> Sequence[Entry]:
+    async def page(self, ref: PageRef) -> Sequence[BackupEntry]:
         """Return the entries of a page."""
         store = self.store
         if self.is_backup:
@@ -50,8 +50,11 @@ class Listing(Struct, frozen=True):
         return await store.wait(store.manifests.page(self.folder, ref))
 
     async def entries(
-        self, start_offset: int, end_offset: int, where: Callable[[Span], bool] | None = None
-    ) -> AsyncIterator[Entry]:
+        self,
+        start_offset: int,
+        end_offset: int,
+        where: Callable[[ManifestSpan], bool] | None = None,
+    ) -> AsyncIterator[BackupEntry]:
         """Yield the entries that serve a range of offsets. ``where`` filters pages too."""
         bounds = max(start_offset, self.offsets.start), min(end_offset, self.offsets.stop)
         for span in between(self.spans, *bounds):
@@ -62,18 +65,18 @@ class Listing(Struct, frozen=True):
                 if where is None or where(entry):
                     yield entry
 
-    async def entry_at(self, offset: int) -> Entry:
+    async def entry_at(self, offset: int) -> BackupEntry:
         """Return the entry that serves an offset. Raises StorageError without one."""
         found = [entry async for entry in self.entries(offset, offset + 1)]
         if not found:
             raise not_archived(offset)
         return found[0]
 
-    async def aborted(self, entry: Entry) -> AbortedIndex:
+    async def aborted(self, entry: BackupEntry) -> AbortedIndex:
         """Return the aborted transactions that overlap an entry."""
         found = [*self.interrupted]
         store = self.store
-        if not isinstance(entry, Gap) and (ref := entry.aborted):
+        if not isinstance(entry, BackupGap) and (ref := entry.aborted):
             found += await store.wait(store.manifests.load(self.folder, ref, decode_aborted))
         return AbortedIndex(sorted(found, key=attrgetter("marker_offset")))
 

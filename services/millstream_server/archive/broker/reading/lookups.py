@@ -8,7 +8,7 @@ from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.broker.reading.access import ArchiveAccess
 from millstream_server.archive.broker.reading.listing import not_archived
 from millstream_server.archive.broker.reading.segments import ArchivedSegments
-from millstream_server.archive.manifests.format import Span
+from millstream_server.archive.manifests.format import ManifestSpan
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.storage.log.chunks import timestamp_by_type
@@ -104,6 +104,6 @@ class ArchivedLookups:
         return None, segment.pieces[-1].end_offset
 
 
-def _newest_ms(log: Log, span: Span | ArchivePointer) -> int:
+def _newest_ms(log: Log, span: ManifestSpan | ArchivePointer) -> int:
     """Return an upper bound for the timestamps of some records."""
     return timestamp_by_type(log.config, span.max_timestamp_ms, span.append_timestamp_ms)

@@ -5,9 +5,9 @@ from contextlib import suppress
 import structlog
 from msgspec import Struct
 
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.integrity import find_defect
 from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.storage.model.log_key import LogKey

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from functools import partial
 from operator import attrgetter
 
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.reading.access import ArchiveAccess
 from millstream_server.archive.broker.reading.downloads import PieceDownloader
 from millstream_server.archive.broker.reading.frames import beginning_at
@@ -15,6 +14,7 @@ from millstream_server.archive.broker.reading.lookups import ArchivedLookups
 from millstream_server.archive.broker.reading.segments import ArchivedSegments, OpenSegment
 from millstream_server.archive.broker.reading.sources import RestoreSources
 from millstream_server.archive.cache.folder import CACHE_FOLDER, CacheFolder
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.span_filler import ArchivedFill, UnloadedError
@@ -26,7 +26,7 @@ from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 
 _SHRINK_S = 1
 
@@ -118,7 +118,7 @@ class ArchivedReads:
 
     def read(
         self, log: Log, offset: int, bytes_max: int, end_offset: int
-    ) -> tuple[Run, AbortedIndex]:
+    ) -> tuple[BatchRun, AbortedIndex]:
         """Return batches within the limits of ``Log.read``, and the aborted transactions of their
         segment. Raises UnloadedError. Any thread."""
         if offset >= end_offset:

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from millstream_server.archive.broker.reading.access import ArchiveAccess
 from millstream_server.archive.broker.reading.frames import empty_batches, selected
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.manifests.format import ArchivedSegment, CorruptManifestError
 from millstream_server.backup.format.chunks import decode_chunk
-from millstream_server.backup.format.manifest import Chunk, Entry, Gap
+from millstream_server.backup.format.manifest import BackupChunk, BackupEntry, BackupGap
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.span_filler import run_with_retries
 from millstream_server.broker.resources.jobs import run_job
@@ -23,7 +23,7 @@ from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.cached import (
     CachedFile,
     CachedRanges,
-    Missing,
+    MissingRanges,
     NotCachedError,
     Range,
 )
@@ -36,8 +36,8 @@ from millstream_server.sealing.format.jobs import (
     FillPieceJob,
     Job,
     NotCached,
-    Piece,
     Result,
+    SegmentPiece,
 )
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.aborted import AbortedIndex
@@ -52,14 +52,14 @@ _SMALL_FILE_BYTES = 256 * 1024
 class OpenSegment(Struct, frozen=True):
     """An entry of a manifest, with all that is needed to read it by offset."""
 
-    listing: Listing
-    entry: Entry
+    listing: EntryListing
+    entry: BackupEntry
     # They cover the offsets that the entry serves. A chunk or a gap is one piece.
-    pieces: tuple[Piece, ...]
+    pieces: tuple[SegmentPiece, ...]
     # These come from the same tier as the records, because the log forgets them on eviction.
     aborted: AbortedIndex
 
-    def pieces_from(self, offset: int) -> tuple[Piece, ...]:
+    def pieces_from(self, offset: int) -> tuple[SegmentPiece, ...]:
         """Return the piece that contains an offset, and all later ones."""
         return self.pieces[bisect_right(self.pieces, offset, key=attrgetter("end_offset")) :]
 
@@ -72,22 +72,24 @@ class ArchivedSegments:
         self._access = access
         self._files = files
         # The pieces and aborted transactions of sealed entries, by topic id and outline.
-        self._divided: OrderedDict[tuple[bytes, str], tuple[tuple[Piece, ...], AbortedIndex]] = (
-            OrderedDict()
-        )
+        self._divided: OrderedDict[
+            tuple[bytes, str], tuple[tuple[SegmentPiece, ...], AbortedIndex]
+        ] = OrderedDict()
 
     async def open(self, log: Log, offset: int) -> OpenSegment:
         """Open the entry that contains an offset in the current manifest."""
         listing = await self._access.listing(log.key, offset)
         return await self.open_in(listing, offset, log.config.log_append_time)
 
-    async def open_in(self, listing: Listing, offset: int, log_append_time: bool) -> OpenSegment:
+    async def open_in(
+        self, listing: EntryListing, offset: int, log_append_time: bool
+    ) -> OpenSegment:
         """Open the entry that contains an offset in a listing."""
         entry = await listing.entry_at(offset)
         offsets = listing.offsets_of(entry)
         if not isinstance(entry, ArchivedSegment):
             newest_ms = max(entry.max_timestamp_ms, entry.append_timestamp_ms)
-            piece = Piece(offsets.start, offsets.stop, newest_ms, (0, 0), (0, 0))
+            piece = SegmentPiece(offsets.start, offsets.stop, newest_ms, (0, 0), (0, 0))
             return OpenSegment(listing, entry, (piece,), await listing.aborted(entry))
         key = listing.key.topic_id, listing.folder.key(entry.outline.name)
         if key not in self._divided:
@@ -101,14 +103,14 @@ class ArchivedSegments:
             pieces = *whole, replace(last, end_offset=offsets.stop)
         return OpenSegment(listing, entry, pieces, aborted)
 
-    async def download(self, segment: OpenSegment, piece: Piece) -> None:
+    async def download(self, segment: OpenSegment, piece: SegmentPiece) -> None:
         """Bring a piece into the block cache."""
         listing = segment.listing
         entry = segment.entry
-        needed = list[Missing]()
+        needed = list[MissingRanges]()
         if isinstance(entry, ArchivedSegment):
             needed += self._needed(listing, entry, piece.outline, piece.rows)
-        elif isinstance(entry, Chunk):
+        elif isinstance(entry, BackupChunk):
             needed.append(self._whole(listing, entry))
         with self._access.lease(listing) as lease:
             await listing.store.wait(lease.load(needed))
@@ -121,9 +123,9 @@ class ArchivedSegments:
         entry = segment.entry
         piece = segment.pieces_from(offset)[0]
         offsets = range(offset, min(end_offset, piece.end_offset))
-        if isinstance(entry, Gap):
+        if isinstance(entry, BackupGap):
             return empty_batches(offsets, EpochHistory(listing.epochs))
-        if isinstance(entry, Chunk):
+        if isinstance(entry, BackupChunk):
             frames = await self._decode(listing, entry)
         else:
             job = partial(
@@ -143,11 +145,11 @@ class ArchivedSegments:
         select = partial(selected, frames, offsets, listing.offsets.stop, listing.erased)
         return await run_job(self._context.reads, select)
 
-    def _whole(self, listing: Listing, chunk: Chunk) -> Missing:
+    def _whole(self, listing: EntryListing, chunk: BackupChunk) -> MissingRanges:
         file = self._access.file(listing, chunk, chunk.data)
-        return Missing(file, ((0, file.size_bytes),), is_index=False)
+        return MissingRanges(file, ((0, file.size_bytes),), is_index=False)
 
-    async def _decode(self, listing: Listing, chunk: Chunk) -> bytes:
+    async def _decode(self, listing: EntryListing, chunk: BackupChunk) -> bytes:
         def decode(cached: CachedRanges) -> bytes:
             file = CachedFile(self._files, cached)
             return decode_chunk(chunk, file.read(0, file.size()))
@@ -165,8 +167,8 @@ class ArchivedSegments:
                     raise self._access.corrupt(listing, missing.file.key, str(error)) from None
 
     async def _divide(
-        self, listing: Listing, entry: ArchivedSegment, log_append_time: bool
-    ) -> tuple[tuple[Piece, ...], AbortedIndex]:
+        self, listing: EntryListing, entry: ArchivedSegment, log_append_time: bool
+    ) -> tuple[tuple[SegmentPiece, ...], AbortedIndex]:
         size_bytes = entry.parquet.size_bytes
         rows = (0, size_bytes if size_bytes <= _SMALL_FILE_BYTES else 0)
         job = partial(
@@ -181,22 +183,22 @@ class ArchivedSegments:
         return result.pieces, await listing.aborted(entry)
 
     def _needed(
-        self, listing: Listing, entry: ArchivedSegment, outline: Range, rows: Range
-    ) -> tuple[Missing, Missing]:
+        self, listing: EntryListing, entry: ArchivedSegment, outline: Range, rows: Range
+    ) -> tuple[MissingRanges, MissingRanges]:
         """Return a job's ranges of the outline and of the Parquet file. A consumer passes each
         segment once, so none of them deserves the priority of an index."""
         file = partial(self._access.file, listing, entry)
         tail = (entry.parquet.size_bytes - entry.tail_bytes, entry.tail_bytes)
         return (
-            Missing(file(entry.outline), (outline,), is_index=False),
-            Missing(file(entry.parquet), (rows, tail), is_index=False),
+            MissingRanges(file(entry.outline), (outline,), is_index=False),
+            MissingRanges(file(entry.parquet), (rows, tail), is_index=False),
         )
 
     async def _run(
         self,
-        listing: Listing,
+        listing: EntryListing,
         job_for: Callable[[CachedRanges, CachedRanges], Job],
-        needed: tuple[Missing, Missing],
+        needed: tuple[MissingRanges, MissingRanges],
     ) -> Result:
         outline, parquet = needed
         missing = [*needed]

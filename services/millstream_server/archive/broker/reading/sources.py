@@ -10,16 +10,16 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
-from millstream_server.archive.binding import ArchiveBinding
-from millstream_server.archive.broker.reading.listing import Listing, not_archived
+from millstream_server.archive.broker.reading.listing import EntryListing, not_archived
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
-from millstream_server.archive.loader import ManifestLoader, between
 from millstream_server.archive.manifests.format import ref_of
+from millstream_server.archive.manifests.loader import ManifestLoader, between
 from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
-from millstream_server.backup.format.manifest import Gap, Manifest, decode_manifest
+from millstream_server.backup.format.manifest import BackupGap, BackupManifest, decode_manifest
 from millstream_server.backup.points import newest_point
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
@@ -33,14 +33,14 @@ from millstream_server.storage.model.log_key import LogKey
 class OpenSource:
     """The restore source of one partition."""
 
-    def __init__(self, listing: Listing, cut_ms: int) -> None:
+    def __init__(self, listing: EntryListing, cut_ms: int) -> None:
         """``cut_ms`` is at or before the cut of the point that is being restored."""
         self.listing = listing
         self._cut_ms = cut_ms
         # Listings of later points, which replace the original's entries. They do not overlap.
-        self._replacements: list[Listing] = []
+        self._replacements: list[EntryListing] = []
 
-    def listing_at(self, offset: int) -> Listing:
+    def listing_at(self, offset: int) -> EntryListing:
         """Return the listing that serves an offset."""
         start = self.listing.offsets.start
         end = self.listing.offsets.stop
@@ -66,7 +66,7 @@ class OpenSource:
         same = _same_offsets(listing, offsets, newest)
         other = replace(listing, spans=newest.spans)
         async for entry in other.entries(same.start, same.stop):
-            if isinstance(entry, Gap):  # The restored point may have had records there.
+            if isinstance(entry, BackupGap):  # The restored point may have had records there.
                 start = same.start
                 end = min(same.stop, entry.base_offset)
                 same = (
@@ -83,7 +83,7 @@ class OpenSource:
         ] + [replace(other, offsets=same)]
         return True
 
-    async def _newest_manifest(self) -> Manifest | None:
+    async def _newest_manifest(self) -> BackupManifest | None:
         listing = self.listing
         store = self.listing.store
         root = self.listing.folder.root
@@ -137,7 +137,7 @@ class RestoreSources:
             key, await self._open(key, source)
         )
 
-    async def listing(self, key: LogKey, offset: int) -> Listing:
+    async def listing(self, key: LogKey, offset: int) -> EntryListing:
         """Return the listing that serves an offset. Raises StoreError and StorageError."""
         source = await self.open(key)
         if offset not in source.listing.offsets:
@@ -175,10 +175,10 @@ class RestoreSources:
             # A seeded log knows enough to recognize its records in a later point.
             log = self._replicas[key].log
             interrupted = log.aborted.between(end, end)
-            manifest = Manifest(
+            manifest = BackupManifest(
                 start_offset=0, log_start_offset=0, end_offset=0, epochs=log.epochs.entries
             )
-        listing = Listing(
+        listing = EntryListing(
             key,
             store,
             folder,
@@ -194,7 +194,7 @@ class RestoreSources:
             return OpenSource(listing, origin.cut_ms)
         return OpenSource(listing, max(0, manifest.total.append_timestamp_ms))
 
-    async def _erased(self, source: RestoreSource, manifest: Manifest) -> ErasedOffsets:
+    async def _erased(self, source: RestoreSource, manifest: BackupManifest) -> ErasedOffsets:
         """Return the records of the erasures that were still pending in the backup."""
         after = manifest.erasure
         if not any(
@@ -209,7 +209,7 @@ class RestoreSources:
         return erased_in(erasures, source.source_topic_id, source.partition)
 
 
-def _same_offsets(listing: Listing, offsets: range, newest: Manifest) -> range:
+def _same_offsets(listing: EntryListing, offsets: range, newest: BackupManifest) -> range:
     """Return the offsets at which a later manifest has the same records with the same outcomes.
     The original may have truncated its log, or committed a transaction that the restore aborted."""
     firsts = (transaction.first_offset for transaction in listing.interrupted)

@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from math import inf
 
-from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.manifests.loader import ManifestLoader
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.system.interfaces import T
 
-_DOWN = (Cause.UNREACHABLE, Cause.TIMEOUT, Cause.BUSY)
+_DOWN = (StoreErrorCause.UNREACHABLE, StoreErrorCause.TIMEOUT, StoreErrorCause.BUSY)
 # After one reader has waited in vain, the next ones wait only for this share of the time. A request
 # for many partitions then fails about as quickly as a request for one.
 _STALLED_SHARE = 0.05
@@ -67,6 +67,6 @@ class WatchedStore:
                 self._stalled_s = context.loop_time()
                 self._stalled_at_bytes = counters.downloaded_bytes
             message = str(known) if known else f"{self.url} does not respond"
-            raise StoreError(Cause.TIMEOUT, message) from None
+            raise StoreError(StoreErrorCause.TIMEOUT, message) from None
         finally:
             timer.cancel()

@@ -18,17 +18,17 @@ from millstream_server.archive.broker.repairs.rebuilder import SegmentRebuilder
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.broker.state.suspects import RepairOffer
 from millstream_server.archive.integrity import check_object, find_defect
-from millstream_server.archive.loader import between
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
-    Document,
-    Head,
+    ManifestHead,
     ObjectRef,
+    StoredDocument,
     decode_head,
     decode_page,
     encode,
 )
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.loader import between
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.tiers import archived_end
@@ -160,7 +160,7 @@ class EvictionChecks:
 
     async def _check_manifest(
         self, folder: PartitionFolder, pointer: ArchivePointer, offsets: range
-    ) -> Head:
+    ) -> ManifestHead:
         """Check the head, and the pages of some offsets. The cache would hide their loss."""
         ref = ObjectRef(pointer.head, pointer.head_bytes, pointer.head_crc32c)
         await self._check_document(folder, pointer, ref, decode_head)
@@ -174,7 +174,7 @@ class EvictionChecks:
         folder: PartitionFolder,
         pointer: ArchivePointer,
         ref: ObjectRef,
-        decode: Callable[[bytes], Document],
+        decode: Callable[[bytes], StoredDocument],
     ) -> None:
         """Write a lost head or page again if it is cached. It has no records that could have been
         erased, so any replica may do that."""
@@ -237,7 +237,7 @@ class EvictionChecks:
         self,
         progress: _CheckProgress,
         folder: PartitionFolder,
-        head: Head,
+        head: ManifestHead,
         lost: ArchivedSegment,
         offsets: range,
     ) -> None:
@@ -251,7 +251,7 @@ class EvictionChecks:
             or await find_defect(self._archive.store, folder, offer.segment)
         ):
             # No later manifest accepts this sequence number, so a sweep deletes the objects.
-            stem = Stem.new(head.sequence, replica.state.leader_epoch, context.random)
+            stem = ObjectStem.new(head.sequence, replica.state.leader_epoch, context.random)
             segment = await SegmentRebuilder(context, folder, replica.log).rebuild(offsets, stem)
             offer = progress.offer = RepairOffer(replaces=lost.parquet.name, segment=segment)
         await send_offer(context, folder, offer)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.broker.writing.transfers import ArchivedSegmentRewriter
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.erasure.offsets import erased_in
@@ -27,7 +27,7 @@ class SegmentRebuilder(ArchivedSegmentRewriter):
         self._log = log
         self._scratch_path = log.path
 
-    async def rebuild(self, offsets: range, stem: Stem) -> ArchivedSegment:
+    async def rebuild(self, offsets: range, stem: ObjectStem) -> ArchivedSegment:
         """Upload some local offsets as one segment, without the records of any erasure."""
         context = self._context
         log = self._log

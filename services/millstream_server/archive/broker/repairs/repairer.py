@@ -8,7 +8,7 @@ from millstream_server.archive.broker.state.suspects import RepairOffer, Suspici
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
 from millstream_server.archive.integrity import find_defect
-from millstream_server.archive.manifests.changes import Change
+from millstream_server.archive.manifests.changes import ManifestChange
 from millstream_server.archive.manifests.format import ArchivedSegment
 
 _log = structlog.get_logger()
@@ -71,7 +71,7 @@ class SegmentRepairer:
         else:
             new = await SegmentTransfers(manifest).copy_part(offer.segment, offsets, stem)
         is_in_backup = await context.pins.among(manifest.folder, segment.names)
-        await manifest.change(head, Change(start_offset=start_offset, segments=(new,)))
+        await manifest.change(head, ManifestChange(start_offset=start_offset, segments=(new,)))
         if is_in_backup:
             context.suspects.backup_is_outdated.set()
         _log.warning(

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.manifests.names import HEAD, Stem
+from millstream_server.archive.manifests.names import HEAD, ObjectStem
 from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 
 
@@ -29,7 +29,7 @@ class LogHistory(NamedTuple):
 
 def sequence_of(name: str) -> int:
     """Return the sequence number in an object's name, or 0 if it has none."""
-    stem = Stem.parse(name)
+    stem = ObjectStem.parse(name)
     return stem.sequence if stem else 0
 
 

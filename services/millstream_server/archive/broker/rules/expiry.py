@@ -1,6 +1,6 @@
 """Decides which archived segments retention deletes."""
 
-from millstream_server.archive.manifests.format import Span
+from millstream_server.archive.manifests.format import ManifestSpan
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.retention import last_append_ms
 
@@ -19,7 +19,7 @@ class SegmentExpiry:
         # The end offset and the size of the expired segments.
         self.start_offset = self.size_bytes = 0
 
-    def add(self, span: Span) -> bool:
+    def add(self, span: ManifestSpan) -> bool:
         """Return False if this segment is retained, and therefore all later ones too."""
         config = self._config
         now_ms = self._now_ms

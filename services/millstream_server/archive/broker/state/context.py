@@ -7,7 +7,6 @@ from random import Random
 import structlog
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.monitoring.progress import ArchiveProgress
 from millstream_server.archive.broker.state.commits import PointerCommitter
 from millstream_server.archive.broker.state.pins import BackupPins
@@ -16,6 +15,7 @@ from millstream_server.archive.broker.state.presences import (
     PresenceMonitor,
 )
 from millstream_server.archive.broker.state.suspects import SuspectedObjects
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.replicas.registry import Replicas

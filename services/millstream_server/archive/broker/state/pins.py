@@ -11,11 +11,11 @@ from contextlib import contextmanager
 
 from millstream_metadata.archive import ArchivePointer
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.manifests.format import ObjectRef, ref_of
-from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder, root_of
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import LOST, StoreError
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.garbage import walk_names
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import published_names, read_point, read_published
@@ -34,7 +34,7 @@ class BackupPins:
         self._cluster = cluster
         self._archive = archive
         self.loader = BackupLoader(archive.store)
-        self._loaded: dict[str, Point | None] = {}
+        self._loaded: dict[str, BackupPoint | None] = {}
         # The name of the last committed point that was seen to be the newest published one.
         self._published = ""
         self._copying: list[tuple[PartitionFolder, ArchivePointer | None]] = []
@@ -66,7 +66,7 @@ class BackupPins:
 
     def _is_draft(self, manifest: ObjectRef) -> bool:
         commit = self._cluster.image.backups.commit
-        stem = Stem.parse(manifest.name)
+        stem = ObjectStem.parse(manifest.name)
         return commit is None or stem is None or stem.sequence > commit.sequence
 
     async def among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
@@ -120,7 +120,9 @@ class BackupPins:
             if each.root == root_of(image)
         ]
 
-    async def point(self, commit: BackupCommit | None, *, reloads: bool = False) -> Point | None:
+    async def point(
+        self, commit: BackupCommit | None, *, reloads: bool = False
+    ) -> BackupPoint | None:
         """Return a committed point. Return None without a commit, or if both copies are lost."""
         if commit is None:
             return None
@@ -138,7 +140,7 @@ class BackupPins:
         self._loaded = {ref.name: point}
         return point
 
-    async def _points(self) -> list[Point] | None:
+    async def _points(self) -> list[BackupPoint] | None:
         """Return the points that pin objects, or None if the committed point is lost."""
         store = self._archive.store
         image = self._cluster.image

@@ -12,10 +12,10 @@ import structlog
 
 from millstream_metadata.image import Image, NodeState
 from millstream_protocol.errors import ServiceError
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.monitoring.progress import COPY_ADVICE, ArchiveProgress
 from millstream_server.archive.broker.rules.copies import ClusterCopyDetector, Presence
-from millstream_server.archive.manifests.names import root_of
+from millstream_server.archive.manifests.names import PRESENCE_FOLDER, root_of
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import MissingObjectError, StoreError
 from millstream_server.broker.replicas.context import BrokerContext
 
@@ -51,7 +51,7 @@ class PresenceMonitor:
 
     @property
     def _folder(self) -> str:
-        return f"{root_of(self._cluster.image)}/presence"
+        return f"{root_of(self._cluster.image)}/{PRESENCE_FOLDER}"
 
     async def run(self) -> None:
         """Rewrite this broker's presence and read the others, until the task is cancelled."""

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Set
 
 from msgspec import Struct
 
-from millstream_server.archive.manifests.format import ArchivedSegment, Document
+from millstream_server.archive.manifests.format import ArchivedSegment, StoredDocument
 from millstream_server.storage.model.log_key import LogKey
 
 
-class RepairOffer(Document, frozen=True, kw_only=True):
+class RepairOffer(StoredDocument, frozen=True, kw_only=True):
     """A follower's replacement for an entry of the manifest. Its objects are in the partition's
     folder, where a sweep deletes them like any other uncommitted upload."""
 

@@ -19,8 +19,8 @@ from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.broker.writing.salvage import find_loss, salvage
 from millstream_server.archive.broker.writing.set_aside import SET_ASIDE, set_aside
 from millstream_server.archive.broker.writing.transfers import SegmentTransfers
-from millstream_server.archive.manifests.changes import Change
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, decode_head
+from millstream_server.archive.manifests.changes import ManifestChange
+from millstream_server.archive.manifests.format import ArchivedSegment, ManifestHead, decode_head
 
 
 async def resume(manifest: LedManifest) -> str:
@@ -68,7 +68,7 @@ async def resume(manifest: LedManifest) -> str:
     manifest.check_led()
     if start_offset > log.start_offset:
         await context.offsets.delete_in_isr(manifest.replica, start_offset)
-    change = Change(
+    change = ManifestChange(
         start_offset=start_offset,
         end_offset=segments[kept - 1].end_offset if kept else None,
         segments=added,
@@ -77,7 +77,7 @@ async def resume(manifest: LedManifest) -> str:
     return _describe(manifest, count + len(dropped), log.start_offset)
 
 
-async def _intact_head(manifest: LedManifest) -> Head | None:
+async def _intact_head(manifest: LedManifest) -> ManifestHead | None:
     """Return the committed head, if all objects that the log needs of it still exist."""
     if await find_loss(manifest) or (head := await manifest.head()) is None:
         return None
@@ -88,7 +88,7 @@ async def _intact_head(manifest: LedManifest) -> Head | None:
     return head if is_intact else None
 
 
-async def _foreign_head(manifest: LedManifest) -> Head | None:
+async def _foreign_head(manifest: LedManifest) -> ManifestHead | None:
     names = foreign_heads(await manifest.list_published(), manifest.head_name)
     if not names:
         return None

@@ -25,9 +25,9 @@ from millstream_server.archive.broker.rules.conflicts import (
     foreign_heads,
 )
 from millstream_server.archive.broker.state.context import ArchiverContext
-from millstream_server.archive.manifests.changes import Change, Limits
-from millstream_server.archive.manifests.format import ArchivedSegment, Head, ObjectRef
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.changes import ManifestChange, ManifestLimits
+from millstream_server.archive.manifests.format import ArchivedSegment, ManifestHead, ObjectRef
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.cluster.archive_calls import PointerCommit
@@ -153,12 +153,12 @@ class LedManifest:
         if not self.is_led:
             raise ServiceError(Reason.NOT_LEADER, "this broker no longer leads the partition")
 
-    def new_stem(self, previous: Head | None) -> Stem:
+    def new_stem(self, previous: ManifestHead | None) -> ObjectStem:
         """Return a name for objects that enter the manifest with the successor of a head."""
         sequence = previous.sequence if previous else 0
-        return Stem.new(sequence + 1, self.leader_epoch, self.context.random)
+        return ObjectStem.new(sequence + 1, self.leader_epoch, self.context.random)
 
-    async def head(self) -> Head | None:
+    async def head(self) -> ManifestHead | None:
         """Return the committed head."""
         self.check_led()
         pointer = self.pointer
@@ -184,7 +184,7 @@ class LedManifest:
         return True
 
     async def segments(
-        self, head: Head | None, start_offset: int = 0, end_offset: int | None = None
+        self, head: ManifestHead | None, start_offset: int = 0, end_offset: int | None = None
     ) -> AsyncIterator[ArchivedSegment]:
         """Yield the entries of a manifest that overlap a range of offsets."""
         if head is not None:
@@ -213,7 +213,7 @@ class LedManifest:
             raise ConflictError(reason)
         return published
 
-    async def change(self, head: Head | None, change: Change) -> None:
+    async def change(self, head: ManifestHead | None, change: ManifestChange) -> None:
         """Commit and publish a change of the committed head. Its segments must be uploaded."""
         await self.check()
         left = self.uncollected
@@ -222,13 +222,18 @@ class LedManifest:
         await self.commit(head, replace(change, forgotten=forgotten), self.new_stem(head))
 
     async def commit(
-        self, head: Head | None, change: Change, stem: Stem, *, resumes: bool = False
+        self,
+        head: ManifestHead | None,
+        change: ManifestChange,
+        stem: ObjectStem,
+        *,
+        resumes: bool = False,
     ) -> None:
         """Write, commit and publish a manifest, without checking for conflicts."""
         context = self.context
         folder = self.folder
         previous = self.head_name
-        limits = Limits(context.config.head_segments, context.config.page_segments)
+        limits = ManifestLimits(context.config.head_segments, context.config.page_segments)
         revision = await self._archive.manifests.revise(
             folder, head, change, stem, context.clock.wall_ms(), limits
         )
@@ -254,12 +259,12 @@ class LedManifest:
         else:
             await self._publish(head, await self._archive.store.get(self.folder.key(head.name)))
 
-    async def _publish(self, head: Head, data: bytes) -> None:
+    async def _publish(self, head: ManifestHead, data: bytes) -> None:
         self.check_led()
         await self._archive.store.put(self.folder.published_key(head.name), data)
         self._note_published(head)
 
-    def _note_published(self, head: Head) -> None:
+    def _note_published(self, head: ManifestHead) -> None:
         self._published = head.name
         if head.start_offset != self._start_offset:
             self._start_offset = head.start_offset

@@ -18,7 +18,7 @@ from millstream_server.archive.broker.writing.set_aside import pinned_names, set
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
     CorruptManifestError,
-    Head,
+    ManifestHead,
     ObjectRef,
     decode_head,
     decode_page,
@@ -44,7 +44,7 @@ async def find_loss(manifest: LedManifest) -> str:
     return ""
 
 
-async def salvage(manifest: LedManifest, pointer: ArchivePointer) -> tuple[Head, int]:
+async def salvage(manifest: LedManifest, pointer: ArchivePointer) -> tuple[ManifestHead, int]:
     """Return a substitute for the committed head. Set all other objects aside, and also return the
     number of segments among them. Raises StoreError, ServiceError and CorruptManifestError."""
     context = manifest.context
@@ -56,7 +56,7 @@ async def salvage(manifest: LedManifest, pointer: ArchivePointer) -> tuple[Head,
     log = manifest.history
     log = log._replace(end_offset=min(log.end_offset, pointer.end_offset))
     run = longest_run(log, (segment for segment in found if names.issuperset(segment.names)))
-    head = Head(
+    head = ManifestHead(
         name=pointer.head,
         topic=folder.topic,
         topic_id=folder.topic_id.hex(),
@@ -91,6 +91,6 @@ async def _entries(
                 refs[name].verify(data)
             document = decode_head(data) if name.endswith(HEAD) else decode_page(data)
             found += document.segments
-            if isinstance(document, Head):
+            if isinstance(document, ManifestHead):
                 refs.update((ref.page.name, ref.page) for ref in document.pages)
     return found

@@ -12,8 +12,8 @@ from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
     CorruptManifestError,
-    Head,
-    Page,
+    ManifestHead,
+    ManifestPage,
     decode_page,
     encode,
 )
@@ -24,7 +24,7 @@ UNLISTED = f".names{SET_ASIDE}"
 
 
 async def set_aside(
-    manifest: LedManifest, head: Head | None, segments: Sequence[ArchivedSegment]
+    manifest: LedManifest, head: ManifestHead | None, segments: Sequence[ArchivedSegment]
 ) -> None:
     """Pin consecutive segments of a head. Raises StoreError."""
     context = manifest.context
@@ -32,7 +32,7 @@ async def set_aside(
     count = context.config.page_segments
     for first in range(0, len(segments), count):
         key = folder.published_key(f"{manifest.new_stem(head)}{SET_ASIDE}")
-        page = Page(
+        page = ManifestPage(
             topic_id=folder.topic_id.hex(),
             partition=folder.partition,
             segments=tuple(segments[first : first + count]),
@@ -40,7 +40,9 @@ async def set_aside(
         await context.archive.store.put(key, encode(page))
 
 
-async def set_aside_unlisted(manifest: LedManifest, head: Head, names: Sequence[str]) -> None:
+async def set_aside_unlisted(
+    manifest: LedManifest, head: ManifestHead, names: Sequence[str]
+) -> None:
     """Pin objects by their names. Raises StoreError."""
     key = manifest.folder.published_key(f"{manifest.new_stem(head)}{UNLISTED}")
     await manifest.context.archive.store.put(key, json.encode(names))
@@ -59,7 +61,7 @@ async def pinned_names(manifest: LedManifest, published: Iterable[str]) -> set[s
 
 async def set_aside_pages(
     manifest: LedManifest, published: Iterable[str]
-) -> AsyncIterator[tuple[str, Page]]:
+) -> AsyncIterator[tuple[str, ManifestPage]]:
     """Yield the key and the content of each list that has entries. Raises like ``pinned_names``."""
     for key in map(manifest.folder.published_key, published):
         if has_entries(key):

@@ -19,7 +19,13 @@ from millstream_server.archive.broker.rules.outlines import batches_below
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.broker.writing.led_manifest import LedManifest
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
-from millstream_server.archive.manifests.names import INDEX, OUTLINE, PARQUET, PartitionFolder, Stem
+from millstream_server.archive.manifests.names import (
+    INDEX,
+    OUTLINE,
+    PARQUET,
+    ObjectStem,
+    PartitionFolder,
+)
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.archive.store.errors import CorruptSourceError, StoreError
 from millstream_server.broker.resources.jobs import run_job
@@ -65,7 +71,7 @@ class ArchivedSegmentRewriter:
         self._scratch_path = context.broker.directory.path
 
     async def erase(
-        self, segment: ArchivedSegment, erased: ErasedOffsets, stem: Stem
+        self, segment: ArchivedSegment, erased: ErasedOffsets, stem: ObjectStem
     ) -> ArchivedSegment:
         """Return a copy without the erased records, or the segment itself if it has none."""
         offsets = segment.base_offset, segment.end_offset
@@ -78,7 +84,7 @@ class ArchivedSegmentRewriter:
         self,
         segment: ArchivedSegment,
         offsets: range,
-        stem: Stem,
+        stem: ObjectStem,
         erased: ErasedOffsets = NO_OFFSETS,
     ) -> ArchivedSegment:
         """Write some offsets of an archived segment as a new one."""
@@ -90,7 +96,7 @@ class ArchivedSegmentRewriter:
             raise
 
     async def _copy_part(
-        self, segment: ArchivedSegment, offsets: range, stem: Stem, erased: ErasedOffsets
+        self, segment: ArchivedSegment, offsets: range, stem: ObjectStem, erased: ErasedOffsets
     ) -> ArchivedSegment:
         context = self._context
         folder = self._folder
@@ -211,7 +217,9 @@ class SegmentTransfers(ArchivedSegmentRewriter):
         self._log = manifest.replica.log
         self._scratch_path = self._log.path
 
-    async def upload(self, segment: SealedSegment, offsets: range, stem: Stem) -> ArchivedSegment:
+    async def upload(
+        self, segment: SealedSegment, offsets: range, stem: ObjectStem
+    ) -> ArchivedSegment:
         """Upload a local segment from an offset on. Raises LogChangedError if the segment has left
         the log. Corrupt records take the log offline, so that it is repaired."""
         log = self._log

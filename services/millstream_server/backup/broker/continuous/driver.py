@@ -33,8 +33,8 @@ from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.purging import erasures_to_purge
 from millstream_server.backup.broker.rules.schedule import RoundSchedule
-from millstream_server.backup.defects import defect_problem, first_defect
-from millstream_server.backup.rounds.round import Cuts
+from millstream_server.backup.integrity.defects import defect_problem, first_defect
+from millstream_server.backup.rounds.round import CutSource
 from millstream_server.cluster.backup_calls import report_backup_erased
 from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.text.quantities import counted
@@ -49,7 +49,11 @@ class BackupDriver:
     If two brokers act at once, the commit of one fails."""
 
     def __init__(
-        self, context: ArchiverContext, cuts: Cuts, leaders: LeaderCalls, progress: BackupProgress
+        self,
+        context: ArchiverContext,
+        cuts: CutSource,
+        leaders: LeaderCalls,
+        progress: BackupProgress,
     ) -> None:
         self._context = context
         self._cluster = context.broker.cluster

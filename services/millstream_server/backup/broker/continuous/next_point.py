@@ -24,9 +24,9 @@ from millstream_server.backup.broker.rules.commits import (
 )
 from millstream_server.backup.format.point import backups_by_key
 from millstream_server.backup.points import write_point
-from millstream_server.backup.rounds.checkpoints import Checkpoints
+from millstream_server.backup.rounds.checkpoints import CheckpointStore
 from millstream_server.backup.rounds.cut import Cut
-from millstream_server.backup.rounds.round import CopyTask, Cuts, Round, RoundResult
+from millstream_server.backup.rounds.round import BackupRound, CopyTask, CutSource, RoundResult
 from millstream_server.cluster.backup_calls import commit_backup
 from millstream_server.storage.model.log_key import LogKey
 
@@ -46,16 +46,20 @@ class NextPoint:
     """
 
     def __init__(
-        self, context: ArchiverContext, cuts: Cuts, leaders: LeaderCalls, previous: PublishedPoint
+        self,
+        context: ArchiverContext,
+        cuts: CutSource,
+        leaders: LeaderCalls,
+        previous: PublishedPoint,
     ) -> None:
         self._context = context
         self._cluster = context.broker.cluster
         self._leaders = leaders
         self._previous = previous
-        checkpoints = Checkpoints(
+        checkpoints = CheckpointStore(
             context.pins.loader, previous.root, None, previous.sequence + 1, context.random
         )
-        self._round = Round(
+        self._round = BackupRound(
             cuts,
             self._copy,
             previous.point,

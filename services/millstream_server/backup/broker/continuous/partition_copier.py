@@ -15,12 +15,12 @@ from millstream_protocol.v1 import continuous_backup_service_pb2 as pb
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.broker.writing.transfers import ArchivedSegmentRewriter
 from millstream_server.archive.manifests.format import ArchivedSegment
-from millstream_server.archive.manifests.names import PartitionFolder, Stem, root_of
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder, root_of
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.broker.continuous.failures import reason_of
 from millstream_server.backup.broker.cuts.captures import LogCaptures
 from millstream_server.backup.comparison import LogComparison
-from millstream_server.backup.copying.copier import Copier
+from millstream_server.backup.copying.copier import LogCopier
 from millstream_server.backup.copying.plan import CopyPlan
 from millstream_server.backup.divergence import has_lost_records, lost_records_problem
 from millstream_server.backup.format.point import PartitionBackup
@@ -42,7 +42,7 @@ class PartitionCopier:
         self._cluster = context.broker.cluster
         self._captures = captures
         offload = partial(run_job, context.thread)
-        self._copier = Copier(
+        self._copier = LogCopier(
             context.pins.loader, offload, context.random, self._rewrite, self._report_defect
         )
         self._comparison = LogComparison(context.pins.loader, offload)
@@ -129,7 +129,11 @@ class PartitionCopier:
         self._context.suspects.add(LogKey(folder.topic_id, folder.partition), [name])
 
     async def _rewrite(
-        self, folder: PartitionFolder, segment: ArchivedSegment, erased: ErasedOffsets, stem: Stem
+        self,
+        folder: PartitionFolder,
+        segment: ArchivedSegment,
+        erased: ErasedOffsets,
+        stem: ObjectStem,
     ) -> ArchivedSegment:
         context = self._context
         image = self._cluster.image

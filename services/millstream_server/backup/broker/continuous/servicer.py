@@ -9,7 +9,7 @@ from millstream_server.backup.broker.monitoring.progress import BackupProgress
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 if TYPE_CHECKING:
     from millstream_server.archive.broker.state.context import ArchiverContext
@@ -58,10 +58,12 @@ class ContinuousBackupServicer:
             raise ServiceError(Reason.INVALID_CONFIG, message)
 
 
-CONTINUOUS_BACKUP_SERVICE = Service(
+CONTINUOUS_BACKUP_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["ContinuousBackupService"],
-    Row("CopyPartitions", ContinuousBackupServicer.copy, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row(
+    MethodRow(
+        "CopyPartitions", ContinuousBackupServicer.copy, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
+    MethodRow(
         "RunBackupRound",
         ContinuousBackupServicer.run_round,
         Operation.CLUSTER_ACTION,

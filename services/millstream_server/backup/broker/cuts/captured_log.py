@@ -21,14 +21,14 @@ from millstream_server.archive.manifests.names import (
     INDEX,
     OUTLINE,
     PARQUET,
+    ObjectStem,
     PartitionFolder,
-    Stem,
 )
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.archive.store.errors import CorruptSourceError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.broker.cuts.evicted_segments import EvictedSegments
-from millstream_server.backup.source import LogState, TrimmedError
+from millstream_server.backup.source import CapturedLogState, TrimmedError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.sealed_checks import verify_sealed
@@ -38,7 +38,7 @@ from millstream_server.broker.state.isolation import READ_UNCOMMITTED
 from millstream_server.storage.checkpoints.producer_snapshot import encode_snapshot
 from millstream_server.storage.model.aborted import AbortedIndex, AbortedTransaction
 from millstream_server.storage.model.errors import StorageError
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.sealed_segment import SealedSegment
 
@@ -48,7 +48,7 @@ _READ_BYTES_MAX = 256 * 1024
 _READ_BATCHES = 64
 _READ_BYTES_MIN = 32 * 1024
 # A client gives the files of a segment its own names.
-_UNNAMED = Stem(0, 0, "0")
+_UNNAMED = ObjectStem(0, 0, "0")
 
 
 class CapturedLog:
@@ -72,7 +72,9 @@ class CapturedLog:
         self._stable_offset = replica.last_stable_offset
         self._epochs = tuple(entry for entry in log.epochs.entries if entry.start_offset < end)
         self._start_offset = min(log.start_offset, end)
-        self._snapshot = Snapshot(log.producers.copy(), AbortedIndex(log.aborted_between(end, end)))
+        self._snapshot = ProducerSnapshot(
+            log.producers.copy(), AbortedIndex(log.aborted_between(end, end))
+        )
         self._evicted = EvictedSegments(self._context, log)
         self._may_be_compacting = log.config.compacted
         if is_final:
@@ -92,14 +94,14 @@ class CapturedLog:
         return max(1, total_bytes // max(1, self.end_offset - start))
 
     @cached_property
-    def state(self) -> LogState:
+    def state(self) -> CapturedLogState:
         """The state at the cut."""
         producers = self._snapshot.before(self.end_offset).producers
-        return LogState(
+        return CapturedLogState(
             log_start_offset=self._start_offset,
             end_offset=self.end_offset,
             epochs=self._epochs,
-            producers=encode_snapshot(Snapshot(producers)) if len(producers) else b"",
+            producers=encode_snapshot(ProducerSnapshot(producers)) if len(producers) else b"",
             is_compacted=self._log.config.compacted,
             size_bytes=self._log.record_bytes,
             erasure=self._erasure,
@@ -144,7 +146,7 @@ class CapturedLog:
         ]
 
     async def copy_sealed(
-        self, offsets: range, store: ObjectStore, folder: PartitionFolder, stem: Stem
+        self, offsets: range, store: ObjectStore, folder: PartitionFolder, stem: ObjectStem
     ) -> ArchivedSegment | None:
         """Upload a local segment's files. Returns None if they have been replaced."""
         async with self._opened(offsets, stem) as (upload, entry):
@@ -200,7 +202,7 @@ class CapturedLog:
 
     @asynccontextmanager
     async def _opened(
-        self, offsets: range, stem: Stem
+        self, offsets: range, stem: ObjectStem
     ) -> AsyncIterator[tuple[SegmentUpload, ArchivedSegment | None]]:
         aborted = self._log.aborted_between(offsets.start, offsets.stop)
         upload = SegmentUpload(stem, offsets, self._epochs, aborted)

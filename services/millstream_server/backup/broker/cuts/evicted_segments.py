@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.binding import ArchiveBinding
 from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.marker.binding import ArchiveBinding
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.storage.log.log import Log

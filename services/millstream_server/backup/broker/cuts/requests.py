@@ -9,7 +9,7 @@ from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, BackupDestination
 from millstream_server.archive.manifests.names import cluster_folder, root_of
-from millstream_server.archive.store.location import Location, parse_url
+from millstream_server.archive.store.location import StoreLocation, parse_url
 from millstream_server.backup.broker.cuts.captured_log import CapturedLog
 from millstream_server.backup.source import TrimmedError
 from millstream_server.broker.replicas.context import BrokerContext
@@ -108,7 +108,7 @@ async def read(log: CapturedLog, request: pb.ReadCapturedLogRequest) -> bytes:
     )
 
 
-def _location(url: str) -> Location:
+def _location(url: str) -> StoreLocation:
     try:
         if len(url) > _URL_LENGTH_MAX:
             raise ValueError(f"must have at most {_URL_LENGTH_MAX} characters")

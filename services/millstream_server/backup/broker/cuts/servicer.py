@@ -15,7 +15,7 @@ from millstream_server.cluster.transactions.coordinators import TransactionCoord
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.audit import Audit
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.storage.model.log_key import LogKey
 
@@ -118,11 +118,11 @@ class BackupServicer:
         return self.captures.source(log.cut_id, LogKey(log.topic_id, log.partition))
 
 
-def _for_administrators(method: str, handler: Callable[..., Any], audit: Audit | None) -> Row:
-    return Row(method, handler, Operation.ALTER, always(CLUSTER), audit)
+def _for_administrators(method: str, handler: Callable[..., Any], audit: Audit | None) -> MethodRow:
+    return MethodRow(method, handler, Operation.ALTER, always(CLUSTER), audit)
 
 
-BACKUP_SERVICE = Service(
+BACKUP_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["BackupService"],
     _for_administrators("BeginBackup", BackupServicer.begin, Audit()),
     _for_administrators("TakeCut", BackupServicer.take_cut, Audit()),
@@ -131,8 +131,10 @@ BACKUP_SERVICE = Service(
     _for_administrators("DescribeCapturedLog", BackupServicer.describe, None),
     _for_administrators("ReadCapturedLog", BackupServicer.read, None),
 )
-CAPTURE_SERVICE = Service(
+CAPTURE_SERVICE = ServiceRows(
     capture_pb.DESCRIPTOR.services_by_name["CaptureService"],
-    Row("CaptureLogs", BackupServicer.capture, Operation.CLUSTER_ACTION, always(CLUSTER)),
-    Row("RenewCaptures", BackupServicer.renew_captures, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow("CaptureLogs", BackupServicer.capture, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    MethodRow(
+        "RenewCaptures", BackupServicer.renew_captures, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
 )

@@ -8,7 +8,13 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.image import Image
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
-from millstream_server.cluster.health_rules import Code, Finding, Severity, examples, nodes_are
+from millstream_server.cluster.health_rules import (
+    Finding,
+    FindingCode,
+    Severity,
+    examples,
+    nodes_are,
+)
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -119,20 +125,20 @@ def _check_backup(facts: BackupFacts, may_name: Callable[[str], bool]) -> Iterat
             records = f"the records of the last {format_duration(facts.at_risk_ms)}"
         cause = facts.problem(may_name) or "a round is still copying records to the archive"
         text = f"the continuous backup is overdue, and {records} are at risk: {cause}"
-        yield Finding(Code.BACKUP_OVERDUE, Severity.WARNING, text)
+        yield Finding(FindingCode.BACKUP_OVERDUE, Severity.WARNING, text)
     if any(report.cleanup_fails for report in facts.reports):
         text = (
             "unused objects of the continuous backup cannot be deleted: check the brokers' logs, "
             "and their permission to list and delete objects"
         )
-        yield Finding(Code.BACKUP_CLEANUP_FAILING, Severity.WARNING, text)
+        yield Finding(FindingCode.BACKUP_CLEANUP_FAILING, Severity.WARNING, text)
 
 
 def _check_import(facts: BackupFacts) -> Iterator[Finding]:
     state = facts.image.backups
     problem = max((report.import_problem for report in facts.reports), default="")
     if problem and (state.origin is None or state.is_importing):  # Reports may be out of date.
-        yield Finding(Code.NOT_RESTORED, Severity.CRITICAL, problem)
+        yield Finding(FindingCode.NOT_RESTORED, Severity.CRITICAL, problem)
 
 
 def _check_restores(image: Image, may_name: Callable[[str], bool]) -> Iterator[Finding]:
@@ -141,13 +147,13 @@ def _check_restores(image: Image, may_name: Callable[[str], bool]) -> Iterator[F
         names = examples((f"{topic}:{number}" for topic, number in visible), len(errors))
         cause = errors[visible[0]] if visible else _HIDDEN_CAUSE
         text = f"the restore of {counted(len(errors), 'partition')}{names} is blocked: {cause}"
-        yield Finding(Code.RESTORE_FAILING, Severity.CRITICAL, text)
+        yield Finding(FindingCode.RESTORE_FAILING, Severity.CRITICAL, text)
     elif count := len(image.backups.sources):
         text = (
             f"the history of {counted(count, 'partition')} is still being copied from a backup: "
             "keep that backup, and see `millstream restore status`"
         )
-        yield Finding(Code.RESTORE_IN_PROGRESS, Severity.OK, text)
+        yield Finding(FindingCode.RESTORE_IN_PROGRESS, Severity.OK, text)
 
 
 def _check_destinations(image: Image) -> Iterator[Finding]:
@@ -157,7 +163,7 @@ def _check_destinations(image: Image) -> Iterator[Finding]:
             "destinations: enter each again with `millstream alert destination create NAME "
             "--replace`"
         )
-        yield Finding(Code.DESTINATION_URL_MISSING, Severity.WARNING, text)
+        yield Finding(FindingCode.DESTINATION_URL_MISSING, Severity.WARNING, text)
 
 
 def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
@@ -166,7 +172,7 @@ def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
             "an erasure is incomplete, because the archive's bucket keeps old versions of objects: "
             "delete its noncurrent versions, and see `millstream erase status`"
         )
-        yield Finding(Code.ERASURE_PENDING, Severity.WARNING, text)
+        yield Finding(FindingCode.ERASURE_PENDING, Severity.WARNING, text)
     pending = facts.image.backups.pending_erasures()
     if not pending:
         return
@@ -179,4 +185,4 @@ def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
         f"{unfinished} not finished: see `millstream erase status`"
     )
     severity = Severity.WARNING if age_ms > _SLOW_ERASURE_MS else Severity.OK
-    yield Finding(Code.ERASURE_PENDING, severity, text, node_ids)
+    yield Finding(FindingCode.ERASURE_PENDING, severity, text, node_ids)

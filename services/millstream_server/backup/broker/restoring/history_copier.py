@@ -9,14 +9,14 @@ from functools import partial
 from typing import NamedTuple
 
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.errors import LostObjectError
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.backup.broker.restoring.space import claim_space
-from millstream_server.backup.format.manifest import Entry
+from millstream_server.backup.format.manifest import BackupEntry
 from millstream_server.backup.loader import BackupLoader, Offload
-from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.writer_jobs import run_on_writer
@@ -33,8 +33,8 @@ _SEGMENT_BYTES = 32 * 1024 * 1024
 class _MissingPart(NamedTuple):
     """An entry, and those of its offsets that the log lacks."""
 
-    listing: Listing
-    entry: Entry
+    listing: EntryListing
+    entry: BackupEntry
     offsets: range
     aborted: Sequence[AbortedTransaction]
 
@@ -145,7 +145,7 @@ class HistoryCopier:
             return None  # Reading the batches needs no index, and finds or reports other objects.
         return SegmentName(offsets.start, offsets.stop, 1, entry.record_bytes, self._id)
 
-    async def _download(self, listing: Listing, ref: ObjectRef, path: str) -> None:
+    async def _download(self, listing: EntryListing, ref: ObjectRef, path: str) -> None:
         position = 0
         async for data in BackupLoader(listing.store.objects).content(listing.folder, ref):
             position = await self._write(path, position, data)

@@ -8,6 +8,7 @@ from functools import partial
 
 from millstream_metadata.image import OFFSETS_TOPIC, TopicState
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource
+from millstream_server.archive.broker.reading.errors import LostObjectError
 from millstream_server.archive.broker.reading.reads import remote_reads
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import PartitionFolder
@@ -15,15 +16,14 @@ from millstream_server.archive.store.errors import MissingObjectError
 from millstream_server.backup.broker.restoring.group_offsets import RestoredGroupOffsets
 from millstream_server.backup.broker.restoring.space import claim_space
 from millstream_server.backup.format.chunks import batches_in
-from millstream_server.backup.format.manifest import Chunk, Manifest
+from millstream_server.backup.format.manifest import BackupChunk, BackupManifest
 from millstream_server.backup.loader import BackupLoader, Offload
-from millstream_server.broker.replicas.lost_objects import LostObjectError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.evicted import EvictedPart
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.model.snapshot import ProducerSnapshot
 from millstream_server.storage.restoring.seeding import LogSeed
 
 # The partition is offline while it is seeded, so optional chunks are added only up to this size.
@@ -71,7 +71,9 @@ class LogSeeder:
         offsets = RestoredGroupOffsets(ends, source.time_ms)
         async for frames in self._frames(range(source.start_offset, source.end_offset)):
             await self._offload(partial(offsets.replay, frames))
-        await self._offload(partial(self._seed.begin, EvictedPart(0, 0, (), None), Snapshot()))
+        await self._offload(
+            partial(self._seed.begin, EvictedPart(0, 0, (), None), ProducerSnapshot())
+        )
         await self._offload(partial(self._seed.append_new, offsets.batches(), *self._stamp))
 
     async def _copy(self) -> None:
@@ -83,7 +85,7 @@ class LogSeeder:
             await self._offload(self._seed.discard)
             await self._copy_from(manifest, required)
 
-    async def _required_seam(self, manifest: Manifest) -> int:
+    async def _required_seam(self, manifest: BackupManifest) -> int:
         """The log must have the transactions that it aborts, and all of an internal topic."""
         start = self._source.start_offset
         end = self._source.end_offset
@@ -92,18 +94,18 @@ class LogSeeder:
         entry = await self._loader.entry_at(self._folder, manifest, offset)
         return entry.base_offset if entry else end
 
-    async def _preferred_seam(self, manifest: Manifest, seam: int) -> int:
+    async def _preferred_seam(self, manifest: BackupManifest, seam: int) -> int:
         """Add the newest chunks, which consumers read first and the original replaces soonest."""
         size_bytes = 0
         while seam > self._source.start_offset and size_bytes < _OPTIONAL_BYTES:
             entry = await self._loader.entry_at(self._folder, manifest, seam - 1)
-            if not isinstance(entry, Chunk):
+            if not isinstance(entry, BackupChunk):
                 break
             seam = entry.base_offset
             size_bytes = size_bytes + entry.record_bytes
         return seam
 
-    async def _copy_from(self, manifest: Manifest, seam: int) -> None:
+    async def _copy_from(self, manifest: BackupManifest, seam: int) -> None:
         source = self._source
         seed = self._seed
         total = manifest.total

@@ -13,7 +13,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Operation, always, topics
 from millstream_server.runtime.rpc.audit import Audit, clipped
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 _PROBLEMS_MAX = 10
 
@@ -89,14 +89,16 @@ def _progress(
     )
 
 
-RESTORE_SERVICE = Service(
+RESTORE_SERVICE = ServiceRows(
     pb.DESCRIPTOR.services_by_name["RestoreService"],
-    Row(
+    MethodRow(
         "RestoreTopic",
         RestoreServicer.restore_topic,
         Operation.ALTER,
         lambda request: [CLUSTER, *topics([request.new_name], Operation.CREATE)],
         Audit(TOPIC, lambda request, names: {"original": clipped(request.topic)}),
     ),
-    Row("DescribeRestores", RestoreServicer.describe_restores, Operation.DESCRIBE, always(CLUSTER)),
+    MethodRow(
+        "DescribeRestores", RestoreServicer.describe_restores, Operation.DESCRIBE, always(CLUSTER)
+    ),
 )

@@ -15,7 +15,7 @@ from millstream_server.archive.store.opening import open_store
 from millstream_server.backup import points
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.restoring import single_topic
-from millstream_server.backup.restoring.topics import Restore
+from millstream_server.backup.restoring.topics import PointRestore
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.time_formats import format_timestamp
@@ -120,7 +120,7 @@ async def _restore(
     choice_warnings: list[str],
 ) -> pb.RestoreTopicResponse:
     cluster = context.cluster
-    restore = Restore(store.url, found.root, found.point, context.clock.wall_ms())
+    restore = PointRestore(store.url, found.root, found.point, context.clock.wall_ms())
     backup = single_topic.find_topic(found.point, request.topic)
     creation, warnings = single_topic.plan_creation(cluster.image, restore, backup)
     creation.name = request.new_name

@@ -9,7 +9,7 @@ from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit, StoredObjec
 from millstream_server.archive.manifests.format import ObjectRef
 from millstream_server.archive.manifests.names import root_of
 from millstream_server.backup.divergence import is_lost_records_problem
-from millstream_server.backup.format.point import Point, backups_by_key
+from millstream_server.backup.format.point import BackupPoint, backups_by_key
 from millstream_server.backup.rounds.round import RoundResult
 from millstream_server.storage.model.log_key import LogKey
 
@@ -18,7 +18,7 @@ class PublishedPoint(NamedTuple):
     """An image, and its committed point. The point is None if there is none, or if it is lost."""
 
     image: Image
-    point: Point | None
+    point: BackupPoint | None
 
     @property
     def root(self) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from millstream_metadata.backups import REMEMBERED_TOPICS_MAX
+from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX
 from millstream_metadata.export import export_metadata, export_topic
 from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image, TopicState
 from millstream_server.backup.rounds.cut import Cut, CutPartition, CutTopic

@@ -1,8 +1,8 @@
 """Decides which erasures the continuous backup has applied, and which objects they delete."""
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.format.names import is_backup_object
 
@@ -19,7 +19,7 @@ def erasures_to_purge(state: BackupState) -> list[Erasure]:
 
 def is_purgeable(published: PublishedPoint, topic_id: bytes, name: str) -> bool:
     """Return True if an erasure deletes a topic's object that the committed point does not use."""
-    stem = Stem.parse(name)
+    stem = ObjectStem.parse(name)
     if stem is None:
         return False
     if not is_backup_object(name):  # A deleted topic has no leader that would delete it.

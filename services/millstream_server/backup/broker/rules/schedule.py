@@ -1,6 +1,6 @@
 """Decides when the continuous backup takes a point."""
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 
 # The interval between the end of a restore and the first complete point.

@@ -16,16 +16,22 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.config import ClientConfig
 from millstream.v1 import backup_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
-from millstream_server.archive.binding import marker_key
+from millstream_server.archive.marker.binding import marker_key
 from millstream_server.archive.store.bucket_options import has_endpoint_variable
 from millstream_server.archive.store.errors import MissingObjectError, StoreError
 from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS, ObjectStore
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.old_versions import old_versions_advice
 from millstream_server.archive.store.opening import open_store
-from millstream_server.backup.defects import is_defect_problem
 from millstream_server.backup.divergence import rival_names
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
+from millstream_server.backup.integrity.defects import is_defect_problem
+from millstream_server.backup.integrity.repairs import RepairReport, repairs_in
+from millstream_server.backup.integrity.verification import (
+    ObjectProblem,
+    VerificationReport,
+    verify,
+)
 from millstream_server.backup.lineage import stale_partitions, summarize
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import explain_orphans, orphaned_sequences
@@ -37,7 +43,6 @@ from millstream_server.backup.points import (
     other_backups,
     published_names,
 )
-from millstream_server.backup.repairs import Repairs, repairs_in
 from millstream_server.backup.separate.client import LONG_CALL_MS, BackupClient
 from millstream_server.backup.separate.guard import (
     DivergedBackupError,
@@ -47,7 +52,6 @@ from millstream_server.backup.separate.guard import (
 from millstream_server.backup.separate.inspection import find_discards
 from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.backup.separate.segment_erasure import local_rewriter
-from millstream_server.backup.verification import Problem, Verification, verify
 from millstream_server.cli.invocation.failures import EXIT_INTERRUPTED, CommandError, exit_code_of
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
@@ -76,7 +80,7 @@ class BackupResult:
     # Only the brokers know these for the continuous backup.
     uploaded_bytes: int | None = None
     problems: list[str] = field(default_factory=list)
-    repairs: Repairs = field(default_factory=Repairs)
+    repairs: RepairReport = field(default_factory=RepairReport)
 
 
 def back_up(invocation: Invocation, url: str, *, repair: bool, force: bool) -> BackupResult:
@@ -119,10 +123,10 @@ async def _back_up(
         begun = await client.begin(url, validate_only=True)
         if invocation.dry_run:
             await _preview(output, client, begun, url, force=force)
-            return _result_of(begun, Repairs())
+            return _result_of(begun, RepairReport())
         names_archive = begun.is_continuous
         if names_archive and (not url or await _may_be_archive(output, url, begun.root)):
-            repairs = await _repair_continuous(output, client, begun) if repair else Repairs()
+            repairs = await _repair_continuous(output, client, begun) if repair else RepairReport()
             updated = await update_continuous(client, url, force=force)
             if updated is not None:
                 return _result_of(updated, repairs)
@@ -191,7 +195,7 @@ def _is_new_folder(url: str) -> bool:
     return location.scheme == "file" and not Path(location.path).exists()
 
 
-def _result_of(begun: pb.BeginBackupResponse, repairs: Repairs) -> BackupResult:
+def _result_of(begun: pb.BeginBackupResponse, repairs: RepairReport) -> BackupResult:
     return BackupResult(
         begun.url,
         begun.root,
@@ -231,7 +235,7 @@ async def _is_older_copy(url: str, updated: pb.BeginBackupResponse) -> bool:
     return False
 
 
-async def _problems(output: Output, store: ObjectStore, root: str) -> list[Problem]:
+async def _problems(output: Output, store: ObjectStore, root: str) -> list[ObjectProblem]:
     if (point := await newest_point(store, root)) is None:
         return []
     return (await _verify_from(output, store, FoundBackup(root, point)))[1].problems
@@ -239,7 +243,7 @@ async def _problems(output: Output, store: ObjectStore, root: str) -> list[Probl
 
 async def _repair_continuous(
     output: Output, client: BackupClient, begun: pb.BeginBackupResponse
-) -> Repairs:
+) -> RepairReport:
     """The command reads the backup, so that the brokers' rounds continue meanwhile."""
     async with _opened(begun.url) as store:
         problems = await _problems(output, store, begun.root)
@@ -263,7 +267,7 @@ async def _copy(
     client: BackupClient,
     begun: pb.BeginBackupResponse,
     store: ObjectStore,
-    corrupt: list[Problem],
+    corrupt: list[ObjectProblem],
     *,
     force: bool,
 ) -> BackupResult:
@@ -321,19 +325,21 @@ def _explain_divergence(begun: pb.BeginBackupResponse, error: DivergedBackupErro
     )
 
 
-def verify_backup(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
+def verify_backup(output: Output, url: str, choice: str) -> tuple[FoundBackup, VerificationReport]:
     """Check the newest point of a backup."""
     return asyncio.run(_verify_newest(output, url, choice))
 
 
-async def _verify_newest(output: Output, url: str, choice: str) -> tuple[FoundBackup, Verification]:
+async def _verify_newest(
+    output: Output, url: str, choice: str
+) -> tuple[FoundBackup, VerificationReport]:
     async with _opened(url) as store:
         return await _verify_from(output, store, await find_backup(store, choice, output.warn))
 
 
 async def _verify_from(
     output: Output, store: ObjectStore, found: FoundBackup
-) -> tuple[FoundBackup, Verification]:
+) -> tuple[FoundBackup, VerificationReport]:
     result = await _verify(output, store, found)
     for _ in range(_VERIFICATIONS_MAX - 1):
         # A running backup may have deleted objects that it has replaced.
@@ -349,7 +355,7 @@ async def _verify_from(
     return found, result
 
 
-async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Verification:
+async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> VerificationReport:
     size_bytes = _size_bytes(found.point)
     unit, name = (_MIB, "MiB") if size_bytes >= 10 * _MIB else (_KIB, "KiB")
     total = max(1, size_bytes // unit)
@@ -360,7 +366,7 @@ async def _verify(output: Output, store: ObjectStore, found: FoundBackup) -> Ver
         )
 
 
-def _size_bytes(point: Point) -> int:
+def _size_bytes(point: BackupPoint) -> int:
     return sum(backup.size_bytes for topic in point.topics for backup in topic.partitions)
 
 

@@ -16,7 +16,7 @@ from millstream_server.cli.invocation.failures import (
 )
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cluster.health_rules import Code
+from millstream_server.cluster.health_rules import FindingCode
 from millstream_server.runtime.text.quantities import format_size
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -143,7 +143,7 @@ def _show_status(invocation: Invocation) -> None:
         with invocation.admin() as admin:
             findings = admin.describe_health().findings
         for finding in findings:
-            if finding.code == Code.NOT_RESTORED:
+            if finding.code == FindingCode.NOT_RESTORED:
                 raise CommandError(finding.text)
     output.show(_document(response), Table(_COLUMNS, rows, empty=empty, footer=problems))
     if response.origin_url:

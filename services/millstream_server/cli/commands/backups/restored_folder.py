@@ -11,11 +11,11 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import COMMAND_PATIENCE_MS
 from millstream_server.archive.store.opening import open_store
+from millstream_server.backup.integrity.verification import verify
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.points import NoSingleBackupError, find_backup
 from millstream_server.backup.restoring.cluster import ClusterImport
-from millstream_server.backup.restoring.topics import Restore
-from millstream_server.backup.verification import verify
+from millstream_server.backup.restoring.topics import PointRestore
 from millstream_server.cli.commands.nodes.local.secured_folder import SecuredFolder
 from millstream_server.cli.commands.security.files import write_file
 from millstream_server.cli.invocation.failures import CommandError
@@ -60,21 +60,21 @@ def _check_empty(folder: Path) -> None:
 
 async def _inspect(
     url: str, choice: str, warn: Callable[[str], object]
-) -> tuple[Restore, list[str]]:
+) -> tuple[PointRestore, list[str]]:
     """Return the newest point, and a line for each missing or truncated object."""
     store = open_store(url, patience_ms=COMMAND_PATIENCE_MS)
     try:
         root, point = await find_backup(store, choice, warn)
         checked = await verify(BackupLoader(store), root, point, None)
         problems = [f"cannot restore {problem}" for problem in checked.problems]
-        return Restore(store.url, root, point, now_ms()), problems
+        return PointRestore(store.url, root, point, now_ms()), problems
     finally:
         await store.close()
 
 
 def _report(
     invocation: Invocation,
-    restore: Restore,
+    restore: PointRestore,
     plan: ClusterImport,
     folder: Path,
     problems: list[str],

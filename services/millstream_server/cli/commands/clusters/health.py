@@ -12,7 +12,7 @@ from millstream_server.cli.commands.clusters.health_assessment import (
 )
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cluster.health_rules import Code, Finding, Severity
+from millstream_server.cluster.health_rules import Finding, FindingCode, Severity
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -30,7 +30,7 @@ def health(invocation: Invocation) -> None:
         assessment = assess_cluster(invocation)
     except Exception as error:  # noqa: BLE001 - Nagios needs a line and exit code 3 in any case
         text = f"the check itself failed: {_reason(invocation, error)}"
-        assessment = Assessment((Finding(Code.CHECK_FAILED, Severity.UNKNOWN, text),), {})
+        assessment = Assessment((Finding(FindingCode.CHECK_FAILED, Severity.UNKNOWN, text),), {})
     if invocation.output.prints_tables:
         invocation.output.line(assessment.nagios_line())
     else:
@@ -60,7 +60,7 @@ def assess_cluster(invocation: Invocation) -> Assessment:
         raise
     except MillstreamError as error:
         text = sentence_of(error, invocation.bootstrap_servers)
-        return Assessment((Finding(Code.CLUSTER_UNAVAILABLE, Severity.CRITICAL, text),), {})
+        return Assessment((Finding(FindingCode.CLUSTER_UNAVAILABLE, Severity.CRITICAL, text),), {})
 
 
 def _request_assessment(admin: "Admin") -> Assessment:

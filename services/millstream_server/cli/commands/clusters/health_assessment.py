@@ -4,7 +4,13 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.cluster.health_rules import Counts, Finding, Severity, not_responding, worst
+from millstream_server.cluster.health_rules import (
+    ClusterCounts,
+    Finding,
+    Severity,
+    not_responding,
+    worst,
+)
 from millstream_server.runtime.text.quantities import counted
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -77,7 +83,7 @@ def findings_of(
     return (*not_responding(set(silent_ids).difference(*failed_ids)), *findings)
 
 
-def reported_counts(health: "ClusterHealth") -> Counts | None:
+def reported_counts(health: "ClusterHealth") -> ClusterCounts | None:
     """Return the broker's counts, or None if it is too old to report all of them."""
     counts = (
         health.broker_count,
@@ -87,4 +93,4 @@ def reported_counts(health: "ClusterHealth") -> Counts | None:
         health.leaderless_partition_count,
         health.under_replicated_partition_count,
     )
-    return None if None in counts else Counts._make(counts)
+    return None if None in counts else ClusterCounts._make(counts)

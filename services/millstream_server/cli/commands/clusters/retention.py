@@ -7,7 +7,7 @@ from millstream_server.cli.admin.retention_estimates import format_deletion
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cluster.health_rules import Code, format_limit
+from millstream_server.cluster.health_rules import FindingCode, format_limit
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -61,5 +61,5 @@ def confirm(invocation: Invocation) -> None:
 def _check_nodes_agree(admin: "Admin") -> None:
     """Raise CommandError if a node has a lower value that cannot be confirmed."""
     for finding in admin.describe_health().findings:
-        if finding.code in (Code.RETENTION_MISMATCH, Code.RETENTION_AWAITS_UPGRADE):
+        if finding.code in (FindingCode.RETENTION_MISMATCH, FindingCode.RETENTION_AWAITS_UPGRADE):
             raise CommandError(f"nothing can be confirmed yet: {finding.text}")

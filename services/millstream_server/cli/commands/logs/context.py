@@ -17,7 +17,7 @@ from millstream._search.results import attach_line
 from millstream_server.cli.commands.logs.hit_writers import Group
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 
 _POLL_MS = 100
 _GROUPS_PER_WRITE = 200
@@ -75,7 +75,7 @@ def groups_around(
 
 def interpreted(record: SearchHit) -> SearchHit:
     """Give a record from a consumer its core fields, with the code that brokers use for hits."""
-    line = Line(record.topic, record.key, record.value, record.headers)
+    line = ParsedLine(record.topic, record.key, record.value, record.headers)
     return attach_line(record, interpret(line, record.timestamp_ms))
 
 

@@ -25,7 +25,7 @@ from millstream_server.cli.commands.logs.rendering.statistics import (
 )
 from millstream_server.cli.commands.logs.session import SearchSession
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.search.grouping.series import series_of
+from millstream_server.search.language.series import series_of
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,16 @@ from msgspec.structs import astuple
 
 from millstream.record import CODEC_NAMES, BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import ObjectStem
+from millstream_server.cli.commands.nodes.segments.evicted import evicted_offsets
+from millstream_server.cli.commands.nodes.segments.inspection import InspectedBatch, inspect_segment
+from millstream_server.cli.commands.nodes.segments.records import batch_records
+from millstream_server.cli.commands.nodes.segments.sealed import (
+    SealedFiles,
+    outline_of,
+    paths_of,
+    without_outline,
+)
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -26,10 +35,6 @@ from millstream_server.cli.invocation.output import Column, ProgressBar, Table
 from millstream_server.cli.records.record_columns import columns_of
 from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
-from millstream_server.cli.segments.evicted import evicted_offsets
-from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
-from millstream_server.cli.segments.records import batch_records
-from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of, without_outline
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.storage.model.log_key import LogKey
@@ -322,7 +327,7 @@ def _has_segment_name(path: str) -> bool:
 
 def _is_archived(path: str) -> bool:
     """Return True if a file has the name of an outline in an archive."""
-    return path.endswith(OUTLINE_SUFFIX) and Stem.parse(path) is not None
+    return path.endswith(OUTLINE_SUFFIX) and ObjectStem.parse(path) is not None
 
 
 def _is_outline(path: str) -> bool:

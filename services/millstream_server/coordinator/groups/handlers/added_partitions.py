@@ -20,7 +20,7 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.state.changes import GroupResultBuilder
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
     CommittedOffsetRecord,
@@ -31,7 +31,7 @@ from millstream_server.coordinator.groups.state.topics import TopicInfo
 from millstream_server.coordinator.shards.state_machine import Moment
 
 
-def known_counts(group: Group) -> dict[bytes, int]:
+def known_counts(group: ConsumerGroup) -> dict[bytes, int]:
     """How many partitions of each topic the group knows."""
     metadata = group.metadata
     if metadata is None:
@@ -42,7 +42,7 @@ def known_counts(group: Group) -> dict[bytes, int]:
     return assigned_counts(group)
 
 
-def assigned_counts(group: Group) -> dict[bytes, int]:
+def assigned_counts(group: ConsumerGroup) -> dict[bytes, int]:
     """Number of partitions of each topic in the group's target assignment."""
     counts: dict[bytes, int] = {}
     for target in group.targets.values():
@@ -51,7 +51,7 @@ def assigned_counts(group: Group) -> dict[bytes, int]:
     return counts
 
 
-def added_without_offset(group: Group, partitions: Iterable[Partition]) -> list[Partition]:
+def added_without_offset(group: ConsumerGroup, partitions: Iterable[Partition]) -> list[Partition]:
     """Return the given partitions that were added to their topic and are assigned, but have no
     committed offset yet."""
     known = known_counts(group)
@@ -65,7 +65,9 @@ def added_without_offset(group: Group, partitions: Iterable[Partition]) -> list[
     ]
 
 
-def note_created(group: Group, topic_ids: Iterable[bytes], changes: GroupResultBuilder) -> None:
+def note_created(
+    group: ConsumerGroup, topic_ids: Iterable[bytes], changes: GroupResultBuilder
+) -> None:
     """Record that the group knows no partitions yet of these new topics, to which it already
     subscribes."""
     known = known_counts(group)
@@ -77,7 +79,7 @@ def note_created(group: Group, topic_ids: Iterable[bytes], changes: GroupResultB
 
 
 def commit_start_of_added(
-    group: Group,
+    group: ConsumerGroup,
     subscribed: Iterable[TopicInfo],
     existing: Mapping[bytes, TopicInfo],
     changes: GroupResultBuilder,

@@ -16,7 +16,7 @@ def _may_name_topic(name: str) -> bool:
     return 0 < len(name) <= 249
 
 
-class Admission:
+class GroupAdmission:
     """Checks requests against the limits of one configuration."""
 
     def __init__(self, config: CoordinatorConfig) -> None:

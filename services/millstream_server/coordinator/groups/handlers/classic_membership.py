@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
+    ClassicJoinReply,
     ClassicRebalancer,
-    Joined,
     chosen_protocol,
     classic_of,
     joined,
@@ -23,12 +23,12 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
 from millstream_server.coordinator.groups.handlers.membership import check_capacity
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentReason,
+    GroupResult,
     GroupResultBuilder,
-    Result,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.record_codec import encode_record
 from millstream_server.coordinator.groups.state.records import (
     ClassicAssignmentRecord,
@@ -52,7 +52,8 @@ class ClassicJoin(Struct, frozen=True):
     member_id: str
     protocol_type: str
     member: ClassicMember
-    # Whether the client understands ``IdGiven`` and ``Joined.skip_assignment``, respectively.
+    # Whether the client understands ``IdGiven`` and ``ClassicJoinReply.skip_assignment``,
+    # respectively.
     joins_in_two_steps: bool = True
     can_skip_assignment: bool = True
 
@@ -64,7 +65,7 @@ class IdGiven(Struct, frozen=True):
     member_id: str
 
 
-class Sender(Struct, frozen=True):
+class ClaimedMember(Struct, frozen=True):
     """The member identity that a request claims."""
 
     group_id: str
@@ -75,7 +76,7 @@ class Sender(Struct, frozen=True):
 
 class ClassicMembership:
     """The classic membership handlers of one shard. All of them can raise ServiceError
-    UNKNOWN_MEMBER or FENCED_INSTANCE. Handlers that take a ``Sender`` can also raise
+    UNKNOWN_MEMBER or FENCED_INSTANCE. Handlers that take a ``ClaimedMember`` can also raise
     ILLEGAL_GENERATION."""
 
     def __init__(
@@ -95,7 +96,7 @@ class ClassicMembership:
 
     def join(
         self, request: ClassicJoin, ticket: int, now: Moment
-    ) -> Result[Joined | IdGiven | None]:
+    ) -> GroupResult[ClassicJoinReply | IdGiven | None]:
         """Add a member, or let an existing member join the next generation.
 
         Raises ServiceError INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or REQUEST_TOO_LARGE.
@@ -118,7 +119,7 @@ class ClassicMembership:
             self._pending[group_id, member_id] = None
             if len(self._pending) > self._config.pending_members_per_shard_max:
                 self._pending.popitem(last=False)
-            return Result(IdGiven(member_id))
+            return GroupResult(IdGiven(member_id))
 
         self._pending.pop((group_id, member_id), None)
         changes = GroupResultBuilder(self._state)
@@ -145,14 +146,14 @@ class ClassicMembership:
 
     def sync(
         self,
-        sender: Sender,
+        sender: ClaimedMember,
         assignments: Mapping[str, bytes],
         ticket: int,
         now: Moment,
         *,
         protocol_type: str | None = None,
         protocol: str | None = None,
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Handle a member's request for its assignment. The leader's request contains the
         assignments of all members, by member id.
 
@@ -178,10 +179,10 @@ class ClassicMembership:
         # The assignments take effect only with the last record, which ends the phase.
         return changes.result(None, divisible=True)
 
-    def heartbeat(self, sender: Sender, now: Moment) -> Result[bool]:
+    def heartbeat(self, sender: ClaimedMember, now: Moment) -> GroupResult[bool]:
         """Renew a session. The reply is True if the member has to join again."""
         phase = classic_of(self._renew_session(sender, now)).phase
-        return Result(phase is ClassicPhase.JOINING, scope=sender.group_id)
+        return GroupResult(phase is ClassicPhase.JOINING, scope=sender.group_id)
 
     def leave(
         self,
@@ -190,11 +191,11 @@ class ClassicMembership:
         instance_id: str,
         now: Moment,
         reason: AssignmentReason = AssignmentReason.MEMBER_LEFT,
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Remove a member. If ``member_id`` is empty, remove the member with this instance id."""
         if (group_id, member_id) in self._pending:
             del self._pending[group_id, member_id]
-            return Result(None)
+            return GroupResult(None)
         group = self._state.group(group_id)
         if group is not None and not member_id:
             member_id = group.classic_instances.get(instance_id, "")
@@ -203,13 +204,13 @@ class ClassicMembership:
         self._rebalancer.remove(group, [member_id], reason, changes, now)
         return changes.result(None)
 
-    def check_commit(self, sender: Sender, now: Moment) -> None:
+    def check_commit(self, sender: ClaimedMember, now: Moment) -> None:
         """Check that a member may commit. Raises ServiceError REBALANCE_IN_PROGRESS from the start
         of a generation until the leader has sent its assignments."""
         if classic_of(self._renew_session(sender, now)).phase is ClassicPhase.SYNCING:
             raise rebalance_in_progress()
 
-    def check_generation(self, sender: Sender) -> Group:
+    def check_generation(self, sender: ClaimedMember) -> ConsumerGroup:
         """Check that the sender is a member of the current generation, and return its group."""
         group = _with_member(
             self._state.group(sender.group_id), sender.member_id, sender.instance_id
@@ -222,12 +223,12 @@ class ClassicMembership:
             )
         return group
 
-    def _renew_session(self, sender: Sender, now: Moment) -> Group:
+    def _renew_session(self, sender: ClaimedMember, now: Moment) -> ConsumerGroup:
         group = self.check_generation(sender)
         self._rebalancer.renew(group, sender.member_id, now)
         return group
 
-    def _former_id(self, group: Group | None, request: ClassicJoin) -> str:
+    def _former_id(self, group: ConsumerGroup | None, request: ClassicJoin) -> str:
         """Return the id under which the group knows the member, or "" for a new member."""
         instance_id = request.member.metadata.instance_id
         if not request.member_id:
@@ -238,7 +239,7 @@ class ClassicMembership:
         return request.member_id
 
     def _assign(
-        self, group: Group, assignments: Mapping[str, bytes], changes: GroupResultBuilder
+        self, group: ConsumerGroup, assignments: Mapping[str, bytes], changes: GroupResultBuilder
     ) -> None:
         records, growth = [], 0
         for member_id in sorted(group.classic_members):
@@ -251,7 +252,9 @@ class ClassicMembership:
         for record in records:
             changes.emit(record)
 
-    def _check_bytes(self, group: Group | None, records: Iterable[Record], growth: int) -> None:
+    def _check_bytes(
+        self, group: ConsumerGroup | None, records: Iterable[Record], growth: int
+    ) -> None:
         config = self._config
         # A record that the log rejects would interrupt all groups of the shard.
         for key, value in map(encode_record, records):
@@ -275,7 +278,7 @@ class ClassicMembership:
             )
 
 
-def _with_member(group: Group | None, member_id: str, instance_id: str) -> Group:
+def _with_member(group: ConsumerGroup | None, member_id: str, instance_id: str) -> ConsumerGroup:
     if group is not None:
         holder = group.classic_instances.get(instance_id) if instance_id else member_id
         if holder not in (None, member_id):
@@ -287,7 +290,7 @@ def _with_member(group: Group | None, member_id: str, instance_id: str) -> Group
     raise ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} is not in the group")
 
 
-def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None:
+def _check_protocols(group: ConsumerGroup, request: ClassicJoin, former_id: str) -> None:
     if group.members:
         raise ServiceError(
             Reason.INCONSISTENT_GROUP_PROTOCOL,
@@ -313,7 +316,9 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
         )
 
 
-def _repeated(group: Group, member_id: str, former: ClassicMember) -> Joined | None:
+def _repeated(
+    group: ConsumerGroup, member_id: str, former: ClassicMember
+) -> ClassicJoinReply | None:
     """Return the response for a member that only missed the previous response, or None if its join
     requires a rebalance."""
     classic = classic_of(group)
@@ -326,8 +331,12 @@ def _repeated(group: Group, member_id: str, former: ClassicMember) -> Joined | N
 
 
 def _restarted(
-    group: Group, request: ClassicJoin, member_id: str, former_id: str, former: ClassicMember
-) -> Joined | None:
+    group: ConsumerGroup,
+    request: ClassicJoin,
+    member_id: str,
+    former_id: str,
+    former: ClassicMember,
+) -> ClassicJoinReply | None:
     """Return the response for a restarted static member that can keep its assignment, or None if a
     rebalance is required."""
     if (

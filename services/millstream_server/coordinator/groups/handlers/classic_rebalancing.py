@@ -19,11 +19,11 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentReason,
+    GroupResult,
     GroupResultBuilder,
-    Result,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     ClassicAssignmentRecord,
     ClassicGroup,
@@ -43,7 +43,7 @@ from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.coordinator.shards.timers import Timers
 
 
-class Joined(Struct, frozen=True):
+class ClassicJoinReply(Struct, frozen=True):
     """The response to a join."""
 
     member_id: str
@@ -57,7 +57,7 @@ class Joined(Struct, frozen=True):
     skip_assignment: bool = False
 
 
-class Synced(Struct, frozen=True):
+class ClassicSyncReply(Struct, frozen=True):
     """The response to a sync."""
 
     protocol_type: str
@@ -97,7 +97,7 @@ class ClassicRebalancer:
         # Has an entry for every classic group with members.
         self._rounds: dict[str, _RebalanceRound] = {}
 
-    def loaded(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def loaded(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Resume a group after the replay."""
         if group.classic is None:
             # A version that does not know classic members has deleted or reused their group.
@@ -114,7 +114,7 @@ class ClassicRebalancer:
                 self._limit_phase(group, now)
 
     def open(
-        self, group: Group, protocol_type: str, changes: GroupResultBuilder, now: Moment
+        self, group: ConsumerGroup, protocol_type: str, changes: GroupResultBuilder, now: Moment
     ) -> None:
         """Turn a group that got its first member into a classic group, whatever its former type."""
         _store(
@@ -123,7 +123,7 @@ class ClassicRebalancer:
         self._rounds[group.group_id] = _RebalanceRound(now.monotonic_ms, gathering=True)
         self._observer.rebalance_started(group.group_id)
 
-    def renew(self, group: Group, member_id: str, now: Moment) -> None:
+    def renew(self, group: ConsumerGroup, member_id: str, now: Moment) -> None:
         """Restart a member's session timeout."""
         timeout_ms = group.classic_members[member_id].metadata.session_timeout_ms
         self._timers.set(
@@ -132,7 +132,7 @@ class ClassicRebalancer:
 
     def join(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_id: str,
         ticket: int,
         reason: AssignmentReason,
@@ -157,7 +157,12 @@ class ClassicRebalancer:
         self._begin_if_all_joined(group, changes, now)
 
     def sync(
-        self, group: Group, member_id: str, ticket: int, changes: GroupResultBuilder, now: Moment
+        self,
+        group: ConsumerGroup,
+        member_id: str,
+        ticket: int,
+        changes: GroupResultBuilder,
+        now: Moment,
     ) -> None:
         """Respond to a sync as soon as the generation has its assignments. For the leader's sync,
         the caller has just emitted them."""
@@ -173,10 +178,12 @@ class ClassicRebalancer:
             self._observer.rebalance_finished(group.group_id, now.monotonic_ms - current.started_ms)
         for waiting_id, held in self._take_held(group, now):
             assignment = group.classic_assignments.get(waiting_id, b"")
-            changes.answer(held, Synced(classic.protocol_type, group.assignor, assignment))
+            changes.answer(
+                held, ClassicSyncReply(classic.protocol_type, group.assignor, assignment)
+            )
 
     def hand_over(
-        self, group: Group, former_id: str, member_id: str, changes: GroupResultBuilder
+        self, group: ConsumerGroup, former_id: str, member_id: str, changes: GroupResultBuilder
     ) -> None:
         """Transfer the assignment and leadership of a restarted static member to its new id."""
         assignment = group.classic_assignments.get(former_id)
@@ -189,7 +196,7 @@ class ClassicRebalancer:
 
     def remove(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_ids: Iterable[str],
         reason: AssignmentReason,
         changes: GroupResultBuilder,
@@ -214,7 +221,7 @@ class ClassicRebalancer:
 
     def on_session_timer(
         self, group_id: str, member_id: str, due_ms: int, now: Moment
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Remove a member whose session has timed out, unless it is waiting for a response."""
         group, changes = self._state.groups[group_id], GroupResultBuilder(self._state)
         if member_id in self._rounds[group_id].held:
@@ -223,7 +230,7 @@ class ClassicRebalancer:
             self.remove(group, [member_id], AssignmentReason.MEMBER_FENCED, changes, now)
         return changes.result(None)
 
-    def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> Result[None]:
+    def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> GroupResult[None]:
         """Handle the join or sync timeout by continuing without the members that are late."""
         group, changes = self._state.groups[group_id], GroupResultBuilder(self._state)
         current = self._rounds[group_id]
@@ -246,12 +253,14 @@ class ClassicRebalancer:
             self._timers.set(key, now.monotonic_ms + self._config.heartbeat_interval_ms)
         return stalled
 
-    def _limit_phase(self, group: Group, now: Moment) -> None:
+    def _limit_phase(self, group: ConsumerGroup, now: Moment) -> None:
         self._timers.set(_phase_key(group), now.monotonic_ms + _rebalance_timeout_ms(group))
 
     # Phases
 
-    def _start_joining(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def _start_joining(
+        self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         classic, current = classic_of(group), self._rounds[group.group_id]
         if classic.phase is ClassicPhase.JOINING:
             return
@@ -264,7 +273,7 @@ class ClassicRebalancer:
         self._limit_phase(group, now)
 
     def _stop_waiting_for_joins(
-        self, group: Group, changes: GroupResultBuilder, now: Moment
+        self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment
     ) -> None:
         current = self._rounds[group.group_id]
         # Static members stay until their sessions expire, and get an assignment while absent.
@@ -277,12 +286,16 @@ class ClassicRebalancer:
         elif classic_of(group).phase is ClassicPhase.JOINING:
             self._limit_phase(group, now)
 
-    def _begin_if_all_joined(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def _begin_if_all_joined(
+        self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         current = self._rounds[group.group_id]
         if not current.gathering and len(current.held) == len(group.classic_members):
             self._begin_generation(group, changes, now)
 
-    def _begin_generation(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def _begin_generation(
+        self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment
+    ) -> None:
         classic, current = classic_of(group), self._rounds[group.group_id]
         stays = classic.leader_id in current.held
         leader_id = classic.leader_id if stays else next(iter(current.held))
@@ -296,13 +309,15 @@ class ClassicRebalancer:
 
     # Members
 
-    def _hold(self, group: Group, member_id: str, ticket: int, changes: GroupResultBuilder) -> None:
+    def _hold(
+        self, group: ConsumerGroup, member_id: str, ticket: int, changes: GroupResultBuilder
+    ) -> None:
         held = self._rounds[group.group_id].held
         if member_id in held:
             changes.answer(held[member_id], rebalance_in_progress())
         held[member_id] = ticket
 
-    def _take_held(self, group: Group, now: Moment) -> Iterable[tuple[str, int]]:
+    def _take_held(self, group: ConsumerGroup, now: Moment) -> Iterable[tuple[str, int]]:
         """Remove and return the member ids and tickets of the held requests. Their sessions are
         renewed, because the members could not send heartbeats while they waited."""
         current = self._rounds[group.group_id]
@@ -312,7 +327,7 @@ class ClassicRebalancer:
         return held.items()
 
     def _drop(
-        self, group: Group, member_id: str, error: ServiceError, changes: GroupResultBuilder
+        self, group: ConsumerGroup, member_id: str, error: ServiceError, changes: GroupResultBuilder
     ) -> None:
         current = self._rounds[group.group_id]
         if member_id in current.held:
@@ -321,12 +336,14 @@ class ClassicRebalancer:
         self._timers.cancel((CLASSIC_SESSION, group.group_id, member_id))
         _erase(group, member_id, changes)
 
-    def _note(self, group: Group, member_id: str, reason: AssignmentReason, now: Moment) -> None:
+    def _note(
+        self, group: ConsumerGroup, member_id: str, reason: AssignmentReason, now: Moment
+    ) -> None:
         member = member_id, group.classic_members[member_id].metadata
         self._history.note(group, reason, now, member=member, epoch=group.group_epoch + 1)
 
 
-def classic_of(group: Group) -> ClassicGroup:
+def classic_of(group: ConsumerGroup) -> ClassicGroup:
     """Return the classic state of a group that is known to be a classic group."""
     assert group.classic is not None
     return group.classic
@@ -337,14 +354,14 @@ def rebalance_in_progress() -> ServiceError:
     return ServiceError(Reason.REBALANCE_IN_PROGRESS, "the group is rebalancing")
 
 
-def joined(group: Group, member_id: str) -> Joined:
+def joined(group: ConsumerGroup, member_id: str) -> ClassicJoinReply:
     """Return a member's join response for the current generation."""
     classic = classic_of(group)
     listed = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
     members = [
         (key, member.metadata.instance_id, member.offer(group.assignor)) for key, member in listed
     ]
-    return Joined(
+    return ClassicJoinReply(
         member_id,
         group.group_epoch,
         classic.protocol_type,
@@ -368,16 +385,16 @@ def chosen_protocol(members: Collection[ClassicMember]) -> str:
     return min(votes, key=lambda name: (-votes[name], name))
 
 
-def _phase_key(group: Group) -> TimerKey:
+def _phase_key(group: ConsumerGroup) -> TimerKey:
     return CLASSIC_PHASE, group.group_id, ""
 
 
-def _rebalance_timeout_ms(group: Group) -> int:
+def _rebalance_timeout_ms(group: ConsumerGroup) -> int:
     return max(member.metadata.rebalance_timeout_ms for member in group.classic_members.values())
 
 
 def _store(
-    group: Group,
+    group: ConsumerGroup,
     generation: int,
     protocol: str,
     classic: ClassicGroup,
@@ -391,11 +408,11 @@ def _store(
     changes.emit(GroupMetadataRecord(group.group_id, value))
 
 
-def _change(group: Group, classic: ClassicGroup, changes: GroupResultBuilder) -> None:
+def _change(group: ConsumerGroup, classic: ClassicGroup, changes: GroupResultBuilder) -> None:
     _store(group, group.group_epoch, group.assignor, classic, changes)
 
 
-def _erase(group: Group, member_id: str, changes: GroupResultBuilder) -> None:
+def _erase(group: ConsumerGroup, member_id: str, changes: GroupResultBuilder) -> None:
     if member_id in group.classic_assignments:
         changes.emit(ClassicAssignmentRecord(group.group_id, member_id, None))
     changes.emit(ClassicMemberRecord(group.group_id, member_id, None))

@@ -13,11 +13,11 @@ from millstream_server.coordinator.groups.handlers.offset_changes import (
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.state.changes import (
     GroupChange,
+    GroupResult,
     GroupResultBuilder,
-    Result,
 )
 from millstream_server.coordinator.groups.state.consumer_protocol import partitions_of, topics_of
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.records import (
     GroupMetadataRecord,
     MemberMetadata,
@@ -67,9 +67,9 @@ class GroupRequests:
         self._state = state
         self._rebalancer = rebalancer
 
-    def list_groups(self, states: Collection[GroupState]) -> Result[Sequence[GroupSummary]]:
+    def list_groups(self, states: Collection[GroupState]) -> GroupResult[Sequence[GroupSummary]]:
         """List the groups in the given states, or all groups if ``states`` is empty."""
-        return Result(
+        return GroupResult(
             [
                 GroupSummary(group_id, group.state, group.member_count, classic_type(group))
                 for group_id, group in sorted(self._state.groups.items())
@@ -77,7 +77,7 @@ class GroupRequests:
             ]
         )
 
-    def describe(self, group_id: str) -> Result[GroupDescription]:
+    def describe(self, group_id: str) -> GroupResult[GroupDescription]:
         """A group with its members. Raises ServiceError UNKNOWN_GROUP."""
         group = self.known(group_id)
         members = [
@@ -94,13 +94,13 @@ class GroupRequests:
         assignor = f"classic:{group.assignor}" if group.classic_members else group.assignor
         history = self._rebalancer.history(group_id)
         pending = frozenset(group.pending_offsets.partitions)
-        return Result(
+        return GroupResult(
             GroupDescription(
                 group_id, group.state, group.group_epoch, assignor, members, history, pending
             )
         )
 
-    def delete(self, group_id: str) -> Result[None]:
+    def delete(self, group_id: str) -> GroupResult[None]:
         """Delete a group with its committed and pending offsets. Raises ServiceError UNKNOWN_GROUP
         or GROUP_NOT_EMPTY."""
         group = self.known(group_id)
@@ -117,21 +117,21 @@ class GroupRequests:
         # again.
         return changes.result(None, divisible=True)
 
-    def known(self, group_id: str) -> Group:
+    def known(self, group_id: str) -> ConsumerGroup:
         """The group. Raises ServiceError UNKNOWN_GROUP."""
         group = self._state.group(group_id)
         if group is None:
             raise ServiceError(Reason.UNKNOWN_GROUP, f"no group {group_id!r} is known")
         return group
 
-    def _classic_member(self, group: Group, member_id: str) -> MemberDescription:
+    def _classic_member(self, group: ConsumerGroup, member_id: str) -> MemberDescription:
         member = group.classic_members[member_id]
         metadata = replace(member.metadata, topics=topics_of(group, member) or ())
         owned = partitions_of(group, member_id, self._rebalancer.topics)
         return MemberDescription(member_id, metadata, group.group_epoch, owned, owned)
 
 
-def classic_type(group: Group) -> str | None:
+def classic_type(group: ConsumerGroup) -> str | None:
     """Return the protocol type of a classic group, or None for any other group. As in Kafka, a
     group that never had members counts as a classic group with an empty protocol type."""
     if group.metadata is None:

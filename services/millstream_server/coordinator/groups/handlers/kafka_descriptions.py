@@ -8,13 +8,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests, classic_type
 from millstream_server.coordinator.groups.handlers.polling_membership import LEAVE_TEMPORARILY_EPOCH
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.groups.state.changes import GroupResult
 from millstream_server.coordinator.groups.state.consumer_protocol import (
     CONSUMER,
     encode_assignment,
     encode_subscription,
 )
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partitions, by_topic
 from millstream_server.coordinator.groups.state.topics import TopicInfo
 
@@ -68,7 +68,7 @@ class KafkaDescriptions:
         self._groups = groups
         self._rebalancer = rebalancer
 
-    def classic_group(self, group_id: str) -> Result[ClassicGroupDescription]:
+    def classic_group(self, group_id: str) -> GroupResult[ClassicGroupDescription]:
         """Describe any group as a classic group. Raises ServiceError UNKNOWN_GROUP.
 
         Kafka describes only classic groups in this form, but many tools support no other form.
@@ -76,7 +76,7 @@ class KafkaDescriptions:
         group = self._groups.known(group_id)
         protocol_type = classic_type(group)
         member_ids = sorted((*group.members, *group.classic_members))
-        return Result(
+        return GroupResult(
             ClassicGroupDescription(
                 group.state,
                 CONSUMER if protocol_type is None else protocol_type,
@@ -85,20 +85,20 @@ class KafkaDescriptions:
             )
         )
 
-    def consumer_group(self, group_id: str) -> Result[ConsumerGroupDescription]:
+    def consumer_group(self, group_id: str) -> GroupResult[ConsumerGroupDescription]:
         """Describe a consumer group. Raises ServiceError UNKNOWN_GROUP, also for a classic group.
         Clients then retry with DescribeGroups."""
         group = self._groups.known(group_id)
         if classic_type(group) is not None:
             raise ServiceError(Reason.UNKNOWN_GROUP, f"group {group_id!r} is a classic group")
         members = [self._consumer_member(group, member_id) for member_id in sorted(group.members)]
-        return Result(
+        return GroupResult(
             ConsumerGroupDescription(
                 group.state, group.group_epoch, group.target_epoch, group.assignor, members
             )
         )
 
-    def _classic_member(self, group: Group, member_id: str) -> ClassicMemberDescription:
+    def _classic_member(self, group: ConsumerGroup, member_id: str) -> ClassicMemberDescription:
         subscription = assignment = b""
         if member := group.classic_members.get(member_id):
             metadata = member.metadata
@@ -113,7 +113,7 @@ class KafkaDescriptions:
             assignment = encode_assignment({topic.name: numbers for topic, numbers in assigned})
         return ClassicMemberDescription(member_id, metadata, subscription, assignment)
 
-    def _consumer_member(self, group: Group, member_id: str) -> ConsumerMemberDescription:
+    def _consumer_member(self, group: ConsumerGroup, member_id: str) -> ConsumerMemberDescription:
         current = group.current(member_id)
         return ConsumerMemberDescription(
             member_id,

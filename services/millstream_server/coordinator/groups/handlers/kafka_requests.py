@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClaimedMember,
     ClassicMembership,
-    Sender,
 )
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests, classic_type
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
@@ -19,7 +19,7 @@ from millstream_server.coordinator.groups.handlers.transaction_offsets import (
     JoinedCommit,
     TransactionOffsets,
 )
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Result
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, GroupResult
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
 from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
@@ -58,7 +58,7 @@ class KafkaRequests:
 
     def leave(
         self, group_id: str, member_id: str, instance_id: str, reason: str, now: Moment
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Remove a member. Admin tools send this request for consumer groups too.
 
         ``reason`` is the free text that the client gave (KIP-800).
@@ -69,8 +69,11 @@ class KafkaRequests:
         return self._classic.leave(group_id, member_id, instance_id, now, _leave_reason(reason))
 
     def commit_offsets(
-        self, sender: Sender, offsets: Mapping[TopicPartition, OffsetAndMetadata], now: Moment
-    ) -> Result[PartitionErrors]:
+        self,
+        sender: ClaimedMember,
+        offsets: Mapping[TopicPartition, OffsetAndMetadata],
+        now: Moment,
+    ) -> GroupResult[PartitionErrors]:
         """Commit offsets for a member, or for a group without members.
 
         In a consumer group, ``sender.generation`` is the member epoch. A client that is not a
@@ -91,10 +94,10 @@ class KafkaRequests:
     def commit_in_transaction(
         self,
         joined: JoinedCommit,
-        sender: Sender,
+        sender: ClaimedMember,
         offsets: Mapping[TopicPartition, OffsetAndMetadata],
         now: Moment,
-    ) -> Result[PartitionErrors]:
+    ) -> GroupResult[PartitionErrors]:
         """Add offsets to a transaction. Raises the errors of ``TransactionOffsets.overwrite``."""
         commits = self._commits(offsets)
         result = self._transactions.overwrite(joined, sender, [*commits.values()], now)
@@ -106,7 +109,7 @@ class KafkaRequests:
         partitions: Iterable[TopicPartition] | None,
         *,
         require_stable: bool = False,
-    ) -> Result[Mapping[TopicPartition, CommittedOffset | None]]:
+    ) -> GroupResult[Mapping[TopicPartition, CommittedOffset | None]]:
         """Return the committed offsets of these partitions, or of all partitions for None. The
         caller does not have to be a member. With ``require_stable``, a partition that has a pending
         offset maps to None."""
@@ -126,7 +129,7 @@ class KafkaRequests:
 
     def delete_offsets(
         self, group_id: str, partitions: Iterable[TopicPartition]
-    ) -> Result[PartitionErrors]:
+    ) -> GroupResult[PartitionErrors]:
         """Delete committed offsets, except in topics to which a member subscribes.
 
         Raises ServiceError UNKNOWN_GROUP, or GROUP_NOT_EMPTY if the members are not consumers.

@@ -14,11 +14,11 @@ from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.handlers.reconciliation import check_member_epoch
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentReason,
+    GroupResult,
     GroupResultBuilder,
-    Result,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.record_codec import encode_record
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
@@ -102,7 +102,7 @@ class MembershipHandlers:
 
     # Requests of members
 
-    def join(self, request: JoinRequest, stream: int, now: Moment) -> Result[JoinReply]:
+    def join(self, request: JoinRequest, stream: int, now: Moment) -> GroupResult[JoinReply]:
         """Add a member, or let an existing member rejoin.
 
         Raises ServiceError UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE,
@@ -143,7 +143,7 @@ class MembershipHandlers:
         )
         return changes.result(self._joined(group, member_id))
 
-    def heartbeat(self, request: HeartbeatRequest, stream: int, now: Moment) -> Result[int]:
+    def heartbeat(self, request: HeartbeatRequest, stream: int, now: Moment) -> GroupResult[int]:
         """Renew a session and store which partitions the member owns. The reply is the member's
         epoch.
 
@@ -198,7 +198,7 @@ class MembershipHandlers:
         stream: int,
         now: Moment,
         reason: AssignmentReason = AssignmentReason.MEMBER_LEFT,
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Remove a member. A static member that leaves temporarily stays and keeps its partitions.
 
         Raises ServiceError UNKNOWN_MEMBER or FENCED_INSTANCE.
@@ -227,7 +227,7 @@ class MembershipHandlers:
 
     def member_on(
         self, group_id: str, member_id: str, instance_id: str, stream: int
-    ) -> tuple[Group, MemberSession]:
+    ) -> tuple[ConsumerGroup, MemberSession]:
         """The group and session of a member, after checking that this is its current stream.
 
         Raises ServiceError UNKNOWN_MEMBER, FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
@@ -249,7 +249,7 @@ class MembershipHandlers:
 
     def on_session_timer(
         self, group_id: str, member_id: str, due_ms: int, now: Moment
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """The session timer fired: fence the member, unless its session was renewed meanwhile."""
         changes = GroupResultBuilder(self._state)
         group = self._state.group(group_id)
@@ -268,7 +268,7 @@ class MembershipHandlers:
         self._fence(group, member_id, "the session timed out", changes, now)
         return changes.result(None)
 
-    def on_release_timer(self, group_id: str, member_id: str) -> Result[None]:
+    def on_release_timer(self, group_id: str, member_id: str) -> GroupResult[None]:
         """Handle a member that took too long to release partitions or to confirm new partitions.
 
         The member's stream is closed, and it can no longer renew its session. Its partitions become
@@ -297,7 +297,7 @@ class MembershipHandlers:
                 f"than message.max.bytes={self._config.record_bytes_max}; use a pattern",
             )
 
-    def _holder_of_instance(self, group: Group | None, request: JoinRequest) -> str:
+    def _holder_of_instance(self, group: ConsumerGroup | None, request: JoinRequest) -> str:
         """Return the id of the static member that left temporarily and that this request can
         replace, or "" if there is none (invariant 27, commit fencing)."""
         instance_id = request.metadata.instance_id
@@ -323,12 +323,12 @@ class MembershipHandlers:
 
     def _rejoin(
         self,
-        group: Group,
+        group: ConsumerGroup,
         request: JoinRequest,
         stream: int,
         changes: GroupResultBuilder,
         now: Moment,
-    ) -> Result[JoinReply]:
+    ) -> GroupResult[JoinReply]:
         member_id = request.member_id
         current = group.current(member_id)
         _check_rebalance_timeout(self._sessions.get(group.group_id, member_id), member_id)
@@ -362,14 +362,14 @@ class MembershipHandlers:
 
     def _replace_static_member(
         self,
-        group: Group,
+        group: ConsumerGroup,
         holder: str,
         member_id: str,
         request: JoinRequest,
         stream: int,
         changes: GroupResultBuilder,
         now: Moment,
-    ) -> Result[JoinReply]:
+    ) -> GroupResult[JoinReply]:
         before = group.members[holder]
         state, target = group.state, group.target(holder)
         current = replace(group.current(holder), away=False)
@@ -397,7 +397,7 @@ class MembershipHandlers:
 
     def _open_session(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_id: str,
         stream: int,
         owned: Partitions,
@@ -420,7 +420,7 @@ class MembershipHandlers:
         )
 
     def _end_other_stream(
-        self, group: Group, member_id: str, stream: int, changes: GroupResultBuilder
+        self, group: ConsumerGroup, member_id: str, stream: int, changes: GroupResultBuilder
     ) -> None:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream not in (None, stream):
@@ -428,7 +428,7 @@ class MembershipHandlers:
             error = ServiceError(Reason.FENCED_MEMBER_EPOCH, "the member opened another stream")
             changes.push(session.stream, error)
 
-    def _joined(self, group: Group, member_id: str) -> JoinReply:
+    def _joined(self, group: ConsumerGroup, member_id: str) -> JoinReply:
         timeout_ms = group.members[member_id].session_timeout_ms
         return JoinReply(
             member_id,
@@ -438,7 +438,12 @@ class MembershipHandlers:
         )
 
     def _fence(
-        self, group: Group, member_id: str, why: str, changes: GroupResultBuilder, now: Moment
+        self,
+        group: ConsumerGroup,
+        member_id: str,
+        why: str,
+        changes: GroupResultBuilder,
+        now: Moment,
     ) -> None:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream is not None:
@@ -454,7 +459,7 @@ class MembershipHandlers:
 
     def _remove(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_id: str,
         reason: AssignmentReason,
         changes: GroupResultBuilder,
@@ -468,7 +473,9 @@ class MembershipHandlers:
         self._rebalancer.advance(group, changes, now)
 
 
-def check_capacity(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
+def check_capacity(
+    state: ShardState, group: ConsumerGroup | None, config: CoordinatorConfig
+) -> None:
     """Raise ServiceError GROUP_FULL or THROTTLED unless a member can be added. ``group`` is None
     for a new group."""
     if group is None:

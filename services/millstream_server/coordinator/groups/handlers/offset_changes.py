@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 
 from millstream_server.coordinator.groups.state.changes import GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import end_of
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
     CommittedOffsetRecord,
@@ -22,7 +22,7 @@ from millstream_server.coordinator.groups.state.records import (
 
 
 def discard_pending(
-    group: Group,
+    group: ConsumerGroup,
     partition: Partition,
     changes: GroupResultBuilder,
     is_outdated: Callable[[PendingOffset], bool] = lambda _: True,
@@ -40,7 +40,7 @@ def covers(committed: CommittedOffset | None, pending: PendingOffset) -> bool:
 
 
 def delete_offsets(
-    group: Group, partitions: Iterable[Partition], changes: GroupResultBuilder
+    group: ConsumerGroup, partitions: Iterable[Partition], changes: GroupResultBuilder
 ) -> None:
     """Delete the committed and the pending offsets of these partitions."""
     for partition in partitions:
@@ -49,6 +49,6 @@ def delete_offsets(
         discard_pending(group, partition, changes)
 
 
-def partitions_with_offsets(group: Group) -> list[Partition]:
+def partitions_with_offsets(group: ConsumerGroup) -> list[Partition]:
     """Return the partitions that have a committed or a pending offset."""
     return list(dict.fromkeys((*group.committed_offsets, *group.pending_offsets.partitions)))

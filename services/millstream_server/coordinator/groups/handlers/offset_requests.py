@@ -17,7 +17,7 @@ from millstream_server.coordinator.groups.handlers.offset_changes import (
     partitions_with_offsets,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
+from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
     OffsetCommit,
@@ -31,7 +31,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
     CommittedOffsetRecord,
@@ -87,7 +87,7 @@ class OffsetRequests:
         *,
         stream: int,
         now: Moment,
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Commit offsets for a member at its current epoch (invariant 27, commit fencing).
 
         With any other epoch, every outcome is STALE_MEMBER_EPOCH. Raises ServiceError
@@ -100,19 +100,19 @@ class OffsetRequests:
                 Reason.STALE_MEMBER_EPOCH,
                 f"member epoch {member_epoch} is stale; the current epoch is {current}",
             )
-            return Result([stale] * len(commits))
+            return GroupResult([stale] * len(commits))
         return self._change(group_id, after_commit, commits, bounds, now)
 
     def commit(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Commit for a group without members. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         self._check_without_members(group_id)
         return self._change(group_id, after_commit, commits, bounds, now)
 
     def reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Move committed offsets forward or back, and increment their generations (invariant 29,
         committed offsets).
 
@@ -123,13 +123,13 @@ class OffsetRequests:
 
     def preview_reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Return the outcomes that ``reset`` would have once the group has no members."""
         return self._change(group_id, after_reset, commits, bounds, now, stores=False)
 
     def overwrite(
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Commit by Kafka's rules, which accept any offset regardless of the log's bounds.
         ``by_member`` means that the caller has verified that the request comes from a member.
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
@@ -155,7 +155,7 @@ class OffsetRequests:
 
     def fetch_with_added(
         self, group_id: str, wanted: Collection[Partition] | None, *, provisional: bool
-    ) -> Result[CommittedOffsets]:
+    ) -> GroupResult[CommittedOffsets]:
         """Like ``fetch``, but also return offset 0 for wanted partitions that were added to the
         group's topics. With ``provisional``, this applies even if the group has never committed
         (see ``added_partitions``)."""
@@ -169,7 +169,7 @@ class OffsetRequests:
 
     def fetch(
         self, group_id: str, wanted: Collection[Partition] | None
-    ) -> Result[CommittedOffsets]:
+    ) -> GroupResult[CommittedOffsets]:
         """Return the committed offsets of these partitions, or all of the group's offsets for None.
 
         The response waits for a write to the shard's log, which proves that this node still owns
@@ -184,14 +184,14 @@ class OffsetRequests:
                 partition for partition in known if partition[0] in self._rebalancer.topics.by_id
             )
         found = [(partition, known[partition]) for partition in wanted if partition in known]
-        return Result(found, OWNERSHIP_PROOF)
+        return GroupResult(found, OWNERSHIP_PROOF)
 
-    def delete(self, group_id: str, partitions: Collection[Partition]) -> Result[None]:
+    def delete(self, group_id: str, partitions: Collection[Partition]) -> GroupResult[None]:
         """Delete committed offsets. Raises ServiceError GROUP_NOT_EMPTY if a member subscribes to
         the topic."""
         group = self._state.group(group_id)
         if group is None:
-            return Result(None)
+            return GroupResult(None)
         subscribed = self.subscribed(group)
         if any(topic_id in subscribed for topic_id, _ in partitions):
             raise ServiceError(
@@ -199,16 +199,18 @@ class OffsetRequests:
             )
         return self._forget(group, partitions)
 
-    def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
+    def delete_unused(
+        self, group: ConsumerGroup, partitions: Collection[Partition]
+    ) -> GroupResult[set[bytes]]:
         """Delete committed offsets, except in topics that members subscribe to. The reply contains
         the ids of the subscribed topics."""
         subscribed = self.subscribed(group)
         result = self._forget(
             group, [partition for partition in partitions if partition[0] not in subscribed]
         )
-        return Result(subscribed, result.records, divisible=True)
+        return GroupResult(subscribed, result.records, divisible=True)
 
-    def logs_truncated(self, bounds: Bounds, now: Moment) -> Result[None]:
+    def logs_truncated(self, bounds: Bounds, now: Moment) -> GroupResult[None]:
         """Move offsets back to the log end offset if their log was truncated."""
         changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
@@ -230,7 +232,7 @@ class OffsetRequests:
                         )
         return changes.result(None, divisible=True)
 
-    def topics_removed(self, topic_ids: Collection[bytes]) -> Result[None]:
+    def topics_removed(self, topic_ids: Collection[bytes]) -> GroupResult[None]:
         """Delete the offsets of deleted topics, whose ids are never used again."""
         changes = GroupResultBuilder(self._state)
         for group in list(self._state.groups.values()):
@@ -242,7 +244,7 @@ class OffsetRequests:
             delete_offsets(group, deleted, changes)
         return changes.result(None, divisible=True)
 
-    def expire(self, now: Moment, retention_minutes: int | None = None) -> Result[None]:
+    def expire(self, now: Moment, retention_minutes: int | None = None) -> GroupResult[None]:
         """Delete committed offsets that have been unused for longer than the retention, and groups
         without members and offsets. A partition with a pending offset is in use.
         ``retention_minutes`` is the cluster's value, which overrides this node's."""
@@ -327,7 +329,7 @@ class OffsetRequests:
         now: Moment,
         *,
         stores: bool = True,
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         changes = GroupResultBuilder(self._state)
         outcomes: list[ServiceError | None] = []
         for commit in commits:
@@ -377,12 +379,12 @@ class OffsetRequests:
         group = self._state.group(group_id)
         return None if group is None else group.committed_offsets.get(partition)
 
-    def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:
+    def _forget(self, group: ConsumerGroup, partitions: Collection[Partition]) -> GroupResult[None]:
         changes = GroupResultBuilder(self._state)
         delete_offsets(group, partitions, changes)
         return changes.result(None, divisible=True)
 
-    def subscribed(self, group: Group) -> set[bytes]:
+    def subscribed(self, group: ConsumerGroup) -> set[bytes]:
         """Return the ids of the topics that the members of a group subscribe to."""
         subscribed: set[bytes] = set()
         for member in group.members.values():

@@ -19,9 +19,9 @@ from millstream_server.coordinator.groups.handlers.membership import (
     MembershipHandlers,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
+from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
 from millstream_server.coordinator.groups.state.sessions import (
     MaySee,
@@ -112,7 +112,7 @@ class PollingMembership:
 
     def join(
         self, request: JoinRequest, now: Moment, may_see: MaySee = sees_all
-    ) -> Result[PollReply]:
+    ) -> GroupResult[PollReply]:
         """Add a member, or let an existing member rejoin without partitions. Raises ServiceError
         UNKNOWN_GROUP for a classic group, as Kafka does."""
         group = self._state.group(request.group_id)
@@ -130,7 +130,9 @@ class PollingMembership:
         unusable = self._unusable(group, member_id, NO_PARTITIONS, may_see)
         return self._answer(result, group, member_id, group.current(member_id).assigned - unusable)
 
-    def heartbeat(self, poll: Poll, now: Moment, may_see: MaySee = sees_all) -> Result[PollReply]:
+    def heartbeat(
+        self, poll: Poll, now: Moment, may_see: MaySee = sees_all
+    ) -> GroupResult[PollReply]:
         """Renew a session, and move the member towards its target."""
         member_id = poll.member_id
         with self._connected(poll.group_id, member_id, poll.instance_id) as (group, session):
@@ -165,7 +167,7 @@ class PollingMembership:
 
     def leave(
         self, group_id: str, member_id: str, instance_id: str, now: Moment, *, temporary: bool
-    ) -> Result[None]:
+    ) -> GroupResult[None]:
         """Remove a member. If ``member_id`` is empty, remove the member with this instance id."""
         group = self._state.group(group_id)
         if group is not None and not member_id:
@@ -194,7 +196,7 @@ class PollingMembership:
     @contextmanager
     def _connected(
         self, group_id: str, member_id: str, instance_id: str
-    ) -> Iterator[tuple[Group, MemberSession]]:
+    ) -> Iterator[tuple[ConsumerGroup, MemberSession]]:
         session = self._sessions.get(group_id, member_id)
         if session is not None and session.stream is None:
             session.stream = _REQUEST
@@ -211,7 +213,7 @@ class PollingMembership:
             session.rebalance_timed_out = False
 
     def _unusable(
-        self, group: Group, member_id: str, owned: Partitions, may_see: MaySee
+        self, group: ConsumerGroup, member_id: str, owned: Partitions, may_see: MaySee
     ) -> Partitions:
         """Assigned partitions that the member has not taken and cannot take, because their topic
         was deleted, is no longer subscribed to, or is hidden from the member."""
@@ -226,8 +228,12 @@ class PollingMembership:
         )
 
     def _answer(
-        self, result: Result[Any], group: Group, member_id: str, assigned: Partitions | None
-    ) -> Result[PollReply]:
+        self,
+        result: GroupResult[Any],
+        group: ConsumerGroup,
+        member_id: str,
+        assigned: Partitions | None,
+    ) -> GroupResult[PollReply]:
         current = group.current(member_id)
         if assigned and (session := self._sessions.get(group.group_id, member_id)) is not None:
             session.offered |= assigned
@@ -237,7 +243,7 @@ class PollingMembership:
         pushes = [push for push in result.pushes if push.stream != _REQUEST]
         return replace(result, reply=reply, pushes=pushes)
 
-    def _interval_ms(self, group: Group, member_id: str) -> int:
+    def _interval_ms(self, group: ConsumerGroup, member_id: str) -> int:
         interval_ms = min(
             max(self._config.polling_interval_ms, _INTERVAL_MS_PER_MEMBER * len(group.members)),
             self._config.heartbeat_interval_ms,

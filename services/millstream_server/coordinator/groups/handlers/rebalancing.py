@@ -33,7 +33,7 @@ from millstream_server.coordinator.groups.state.changes import (
     GroupResultBuilder,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.group import TRANSITIONS, Group, GroupState
+from millstream_server.coordinator.groups.state.group import TRANSITIONS, ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.records import (
     CurrentAssignment,
     CurrentAssignmentRecord,
@@ -114,7 +114,7 @@ class Rebalancer:
 
     def request(
         self,
-        group: Group,
+        group: ConsumerGroup,
         reason: AssignmentReason,
         changes: GroupResultBuilder,
         now: Moment,
@@ -157,7 +157,7 @@ class Rebalancer:
 
     def note(
         self,
-        group: Group,
+        group: ConsumerGroup,
         reason: AssignmentReason,
         now: Moment,
         *,
@@ -185,7 +185,7 @@ class Rebalancer:
                 client_id=shortened(client_id),
             )
 
-    def expect_target(self, group: Group, reason: AssignmentReason, now: Moment) -> None:
+    def expect_target(self, group: ConsumerGroup, reason: AssignmentReason, now: Moment) -> None:
         """Start the timer for the target assignment, unless it is running."""
         cause = self._causes.get(group.group_id)
         if cause is None:
@@ -197,7 +197,7 @@ class Rebalancer:
         if self._sessions.timers.due_ms(key) is None:
             self._sessions.timers.set(key, now.monotonic_ms + self._config.rebalance_delay_ms)
 
-    def make_target(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def make_target(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Compute the target assignment for the current group epoch, and start to move the members
         to it."""
         metadata = group.metadata
@@ -242,7 +242,7 @@ class Rebalancer:
         self.advance(group, changes, now)
         self.state_changed(group, before, now)
 
-    def start_grace(self, group: Group, now: Moment) -> None:
+    def start_grace(self, group: ConsumerGroup, now: Moment) -> None:
         """Start the grace period if the group has provisional offsets. It is long enough for a
         member to process its first records and to commit them."""
         known = known_counts(group)
@@ -253,7 +253,7 @@ class Rebalancer:
             due_ms = now.monotonic_ms + poll_ms + self._config.first_commit_grace_ms
             self._sessions.timers.set(_grace_key(group.group_id), due_ms)
 
-    def end_grace(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def end_grace(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Commit the provisional offsets if the group has committed by now, or else drop them."""
         metadata = group.metadata
         if metadata is None or not group.members or group.group_epoch > group.target_epoch:
@@ -269,10 +269,10 @@ class Rebalancer:
             GroupMetadataRecord(group.group_id, replace(metadata, known_topics=known_topics))
         )
 
-    def _has_grace(self, group: Group) -> bool:
+    def _has_grace(self, group: ConsumerGroup) -> bool:
         return self._sessions.timers.due_ms(_grace_key(group.group_id)) is not None
 
-    def advance(self, group: Group, changes: GroupResultBuilder, now: Moment) -> None:
+    def advance(self, group: ConsumerGroup, changes: GroupResultBuilder, now: Moment) -> None:
         """Advance all members as far as possible. Partitions that one member releases can be
         assigned to another immediately."""
         before = group.state
@@ -285,7 +285,7 @@ class Rebalancer:
 
     def push_assignment(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_id: str,
         reason: AssignmentReason,
         changes: GroupResultBuilder,
@@ -309,7 +309,7 @@ class Rebalancer:
         )
         self.watch_release(group, member_id, now)
 
-    def watch_release(self, group: Group, member_id: str, now: Moment) -> None:
+    def watch_release(self, group: ConsumerGroup, member_id: str, now: Moment) -> None:
         """Start the release timer if the member has to release or confirm partitions, else stop
         it."""
         self._sessions.watch_release(
@@ -320,7 +320,7 @@ class Rebalancer:
             now.monotonic_ms,
         )
 
-    def state_changed(self, group: Group, before: GroupState, now: Moment) -> None:
+    def state_changed(self, group: ConsumerGroup, before: GroupState, now: Moment) -> None:
         """Check that the group's change of state is allowed by ``TRANSITIONS``. Ends the rebalance
         if the group is now stable or empty."""
         after = group.state
@@ -333,7 +333,7 @@ class Rebalancer:
                 self._observer.rebalance_finished(group.group_id, duration_ms)
 
     def _advance_member(
-        self, group: Group, member_id: str, changes: GroupResultBuilder, now: Moment
+        self, group: ConsumerGroup, member_id: str, changes: GroupResultBuilder, now: Moment
     ) -> bool:
         session = self._sessions.get(group.group_id, member_id)
         if session is None or not session.may_advance or member_id not in group.targets:
@@ -356,7 +356,7 @@ class Rebalancer:
 
     def _push_if_changed(
         self,
-        group: Group,
+        group: ConsumerGroup,
         member_id: str,
         before: CurrentAssignment,
         session: MemberSession,
@@ -374,7 +374,11 @@ class Rebalancer:
         self.push_assignment(group, member_id, reason, changes, now)
 
     def _store(
-        self, group: Group, member_id: str, current: CurrentAssignment, changes: GroupResultBuilder
+        self,
+        group: ConsumerGroup,
+        member_id: str,
+        current: CurrentAssignment,
+        changes: GroupResultBuilder,
     ) -> None:
         taken = [
             partition

@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClaimedMember,
     ClassicMembership,
-    Sender,
 )
 from millstream_server.coordinator.groups.handlers.offset_changes import covers, discard_pending
 from millstream_server.coordinator.groups.handlers.offset_requests import (
@@ -22,7 +22,7 @@ from millstream_server.coordinator.groups.handlers.offset_requests import (
     OffsetRequests,
     Outcomes,
 )
-from millstream_server.coordinator.groups.state.changes import GroupResultBuilder, Result
+from millstream_server.coordinator.groups.state.changes import GroupResult, GroupResultBuilder
 from millstream_server.coordinator.groups.state.committed_offsets import (
     OffsetCommit,
     after_commit,
@@ -31,7 +31,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     check_range_count,
     combined,
 )
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
     CommittedOffset,
@@ -102,7 +102,7 @@ class TransactionOffsets:
         commits: Sequence[OffsetCommit],
         bounds: Bounds,
         now: Moment,
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         """Add offsets by the rules of the gRPC API. ``member_id`` is empty for a consumer that is
         not a member.
 
@@ -110,13 +110,17 @@ class TransactionOffsets:
         """
         self._check_open(joined)
         if member_id:
-            sender = Sender(joined.watch.group_id, member_id, member_epoch)
+            sender = ClaimedMember(joined.watch.group_id, member_id, member_epoch)
             _check_owner(self._group_of(sender), sender, _partitions(commits))
         return self._add(joined, commits, bounds, now, overwrites=False)
 
     def overwrite(
-        self, joined: JoinedCommit, sender: Sender, commits: Sequence[OffsetCommit], now: Moment
-    ) -> Result[Outcomes]:
+        self,
+        joined: JoinedCommit,
+        sender: ClaimedMember,
+        commits: Sequence[OffsetCommit],
+        now: Moment,
+    ) -> GroupResult[Outcomes]:
         """Add offsets by Kafka's rules. A sender that claims no membership is always accepted,
         because TxnOffsetCommit has no member id before version 3.
 
@@ -143,7 +147,7 @@ class TransactionOffsets:
                 _check_owner(self._group_of(sender), sender, partitions)
         return self._add(joined, commits, {}, now, overwrites=True)
 
-    def end(self, group_id: str, outcome: TransactionDecision, now: Moment) -> Result[None]:
+    def end(self, group_id: str, outcome: TransactionDecision, now: Moment) -> GroupResult[None]:
         """Commit or discard the pending offsets of a transaction. A repeated or late outcome
         changes nothing.
 
@@ -164,7 +168,7 @@ class TransactionOffsets:
                     _commit_pending(group, partition, pending, changes, now)
                 # This record is the last one, so a retry after a crash applies the offset again.
                 changes.emit(PendingOffsetRecord(group_id, *partition, outcome.producer_id, None))
-        return Result(None, changes.records or OWNERSHIP_PROOF, divisible=True)
+        return GroupResult(None, changes.records or OWNERSHIP_PROOF, divisible=True)
 
     def unstable(self, group_id: str, wanted: Collection[Partition] | None) -> Partitions:
         """Return the wanted partitions that have a pending offset. None stands for all."""
@@ -190,7 +194,7 @@ class TransactionOffsets:
             )
         self._offsets.check_group_limit(watch.group_id)
 
-    def _group_of(self, sender: Sender) -> Group:
+    def _group_of(self, sender: ClaimedMember) -> ConsumerGroup:
         """Return the group of a member that uses KIP-848's protocol."""
         group, member_id = self._state.group(sender.group_id), sender.member_id
         if group is not None:
@@ -211,7 +215,7 @@ class TransactionOffsets:
         now: Moment,
         *,
         overwrites: bool,
-    ) -> Result[Outcomes]:
+    ) -> GroupResult[Outcomes]:
         changes = GroupResultBuilder(self._state)
         outcomes: list[ServiceError | None] = []
         for commit in commits:
@@ -235,7 +239,7 @@ class TransactionOffsets:
         """Validate one offset as a plain commit would. Raises ServiceError."""
         group_id, producer_id = joined.watch.group_id, joined.watch.producer_id
         partition = (commit.topic_id, commit.partition)
-        group = self._state.group(group_id) or Group(group_id)
+        group = self._state.group(group_id) or ConsumerGroup(group_id)
         others = group.pending_offsets.of_partition(partition)
         own = others.get(producer_id)
         if own is None:
@@ -263,7 +267,7 @@ def _partitions(commits: Sequence[OffsetCommit]) -> Partitions:
     return frozenset((commit.topic_id, commit.partition) for commit in commits)
 
 
-def _check_owner(group: Group, sender: Sender, partitions: Partitions) -> None:
+def _check_owner(group: ConsumerGroup, sender: ClaimedMember, partitions: Partitions) -> None:
     """Check that a member has owned the partitions ever since the epoch that the sender claims.
 
     The producer learns the epoch from the consumer, and the epoch may increase at any time
@@ -284,7 +288,7 @@ def _check_owner(group: Group, sender: Sender, partitions: Partitions) -> None:
 
 
 def _commit_pending(
-    group: Group,
+    group: ConsumerGroup,
     partition: Partition,
     pending: PendingOffset,
     changes: GroupResultBuilder,

@@ -58,7 +58,7 @@ class AssignmentPush(Struct, frozen=True):
     group_epoch: int
 
 
-class Push(Struct, frozen=True):
+class MemberPush(Struct, frozen=True):
     """A message for a member's stream, or the error that ends it."""
 
     # Number of the member's stream.
@@ -66,15 +66,17 @@ class Push(Struct, frozen=True):
     message: AssignmentPush | ServiceError
 
 
-class Result(ShardResult[T, Record], frozen=True):
+class GroupResult(ShardResult[T, Record], frozen=True):
     """The result of a group handler. Once its records are stored, the reply is sent, followed by
     the pushes. ``scope`` is a group id if both depend only on the members of that group."""
 
-    pushes: Sequence[Push] = ()
+    pushes: Sequence[MemberPush] = ()
 
-    def with_reply(self, reply: U) -> "Result[U]":
+    def with_reply(self, reply: U) -> "GroupResult[U]":
         """Return the same result with a different reply."""
-        return Result(reply, self.records, self.divisible, self.scope, self.answers, self.pushes)
+        return GroupResult(
+            reply, self.records, self.divisible, self.scope, self.answers, self.pushes
+        )
 
 
 class GroupResultBuilder:
@@ -83,7 +85,7 @@ class GroupResultBuilder:
     def __init__(self, state: ShardState) -> None:
         self._state = state
         self.records: list[Record] = []
-        self.pushes: list[Push] = []
+        self.pushes: list[MemberPush] = []
         self.answers: list[tuple[int, object]] = []
 
     def emit(self, record: Record) -> None:
@@ -93,12 +95,12 @@ class GroupResultBuilder:
 
     def push(self, stream: int, message: AssignmentPush | ServiceError) -> None:
         """Send a message on a stream, or close the stream with an error."""
-        self.pushes.append(Push(stream, message))
+        self.pushes.append(MemberPush(stream, message))
 
     def answer(self, ticket: int, reply: object) -> None:
         """Respond to a held request. ``reply`` may be a ServiceError."""
         self.answers.append((ticket, reply))
 
-    def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> Result[T]:
+    def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> GroupResult[T]:
         """The result with everything collected so far."""
-        return Result(reply, self.records, divisible, scope, self.answers, self.pushes)
+        return GroupResult(reply, self.records, divisible, scope, self.answers, self.pushes)

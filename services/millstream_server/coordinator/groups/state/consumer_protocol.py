@@ -8,7 +8,7 @@ remaining fields are not needed here.
 import struct
 from collections.abc import Mapping, Sequence
 
-from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.group import ConsumerGroup, GroupState
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
     ClassicMember,
@@ -23,7 +23,7 @@ _HEAD = struct.Struct(">hI")
 _NO_USER_DATA = struct.pack(">i", 0)
 
 
-def topics_of(group: Group, member: ClassicMember) -> tuple[str, ...] | None:
+def topics_of(group: ConsumerGroup, member: ClassicMember) -> tuple[str, ...] | None:
     """Return the sorted names of the topics that a member subscribes to, or None if its
     subscription cannot be parsed."""
     if not _has_consumers(group):
@@ -39,7 +39,7 @@ def topics_of(group: Group, member: ClassicMember) -> tuple[str, ...] | None:
     return tuple(sorted(names))
 
 
-def partitions_of(group: Group, member_id: str, topics: TopicIndex) -> Partitions:
+def partitions_of(group: ConsumerGroup, member_id: str, topics: TopicIndex) -> Partitions:
     """Return the existing partitions that are assigned to a member. The set is empty if the
     assignment is not known or cannot be parsed."""
     if not _has_consumers(group) or group.state is not GroupState.STABLE:
@@ -73,7 +73,7 @@ def encode_assignment(partitions: Mapping[str, Sequence[int]]) -> bytes:
     return b"".join((_HEAD.pack(0, len(partitions)), *topics, _NO_USER_DATA))
 
 
-def _has_consumers(group: Group) -> bool:
+def _has_consumers(group: ConsumerGroup) -> bool:
     return group.classic is not None and group.classic.protocol_type == CONSUMER
 
 

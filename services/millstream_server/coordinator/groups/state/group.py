@@ -74,7 +74,7 @@ _CLASSIC_STATES = {
 }
 
 
-class Group:
+class ConsumerGroup:
     """The state of one group."""
 
     def __init__(self, group_id: str) -> None:

@@ -1,6 +1,6 @@
 """The state of all groups of one shard, as stored in its log."""
 
-from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.group import ConsumerGroup
 from millstream_server.coordinator.groups.state.records import (
     ClassicMemberRecord,
     CommittedOffsetRecord,
@@ -17,11 +17,11 @@ class ShardState:
     """The groups of a shard. Only ``apply`` changes them."""
 
     def __init__(self) -> None:
-        self.groups: dict[str, Group] = {}
+        self.groups: dict[str, ConsumerGroup] = {}
         # The sum over all groups.
         self.classic_bytes = 0
 
-    def group(self, group_id: str) -> Group | None:
+    def group(self, group_id: str) -> ConsumerGroup | None:
         """The group with this id, or None."""
         return self.groups.get(group_id)
 
@@ -31,7 +31,7 @@ class ShardState:
         if group is None:
             if record.value is None:
                 return
-            group = self.groups[record.group_id] = Group(record.group_id)
+            group = self.groups[record.group_id] = ConsumerGroup(record.group_id)
         if isinstance(record, CommittedOffsetRecord):
             group.apply_committed_offset((record.topic_id, record.partition), record.value)
         elif isinstance(record, PendingOffsetRecord):

@@ -14,8 +14,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import too_large
 from millstream_server.logs.ingestion.loki.reports import PushReports
-from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.call import WebContext
+from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.loki.push import (
     OVERFLOW,
     LokiPush,
@@ -20,7 +21,6 @@ from millstream_server.logs.ingestion.loki.push import (
     checked_time,
     parse_labels,
 )
-from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
 
 _parse = json.JSONDecoder(strict=False).decode
 

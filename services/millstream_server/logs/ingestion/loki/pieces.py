@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from millstream_server.logs.ingestion.loki.push import Pairs, PushEntry
 from millstream_server.logs.ingestion.writer import LineSource
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
 from millstream_server.logs.line.split_lines import SPLIT_HEADER, new_split_id, pieces_of
@@ -70,4 +70,4 @@ def _level_of(source: LineSource, line: bytes) -> str:
     text = line[:_END_BYTES]
     if text.startswith(b"{") and (member := _LEVEL_MEMBER.search(text + line[-_END_BYTES:])):
         text = b"{%s}" % member[0]
-    return stream_label(Line(source.topic, None, text, source.headers), DETECTED_LEVEL)
+    return stream_label(ParsedLine(source.topic, None, text, source.headers), DETECTED_LEVEL)

@@ -17,7 +17,7 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.converter import ThreadedConverter
-from millstream_server.runtime.web.routes import Route
+from millstream_server.runtime.web.routes import HttpRoute
 
 _METHOD = "PushStreams"
 _PUSH_PATH = "/loki/api/v1/push"
@@ -53,7 +53,7 @@ class LokiReceiver:
     def __init__(self, registry: CollectorRegistry, decoder: ThreadedConverter) -> None:
         self._decoder = decoder
         self._reports = PushReports(registry)
-        self.routes = [Route(_PUSH_PATH, {b"POST": self._post})]
+        self.routes = [HttpRoute(_PUSH_PATH, {b"POST": self._post})]
 
     def register(self, table: CallTable) -> None:
         """Reject pushes, until ``accept`` is called."""

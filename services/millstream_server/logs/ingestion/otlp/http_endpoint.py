@@ -13,15 +13,15 @@ from google.protobuf.message import Message
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.runtime.rpc.encodings import ENCODINGS
-from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.transport.exchange import HttpRequest
 from millstream_server.runtime.web.call import WebCall, WebContext
+from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
-from millstream_server.runtime.web.routes import HttpError, Route, path_of
+from millstream_server.runtime.web.routes import HttpError, HttpRoute, path_of
 from millstream_server.runtime.web.statuses import Status
 
 LOGS_PATH = "/v1/logs"
@@ -29,7 +29,9 @@ _PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
 
 
-def routes_of(methods: Mapping[str, str], rejections: RejectionReports) -> list[Route[WebContext]]:
+def routes_of(
+    methods: Mapping[str, str], rejections: RejectionReports
+) -> list[HttpRoute[WebContext]]:
     """Return the routes that call the gRPC method of each path, and a route for wrong paths."""
 
     def reject(context: WebContext, rejection: HttpError) -> None:
@@ -38,13 +40,13 @@ def routes_of(methods: Mapping[str, str], rejections: RejectionReports) -> list[
         )
 
     routes = [
-        Route(path, {b"POST": partial(_export, method, rejections)}, reject)
+        HttpRoute(path, {b"POST": partial(_export, method, rejections)}, reject)
         for path, method in methods.items()
     ]
-    return [*routes, Route(_looks_like_export, {b"POST": _reject_path}, reject)]
+    return [*routes, HttpRoute(_looks_like_export, {b"POST": _reject_path}, reject)]
 
 
-def _looks_like_export(request: Request) -> bool:
+def _looks_like_export(request: HttpRequest) -> bool:
     return not _RPC_PATH.match(request.path) and _content_type(request) in (_PROTOBUF, JSON)
 
 
@@ -165,9 +167,9 @@ def _as_json(message: Message) -> bytes:
     return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
 
 
-def _content_type(request: Request) -> bytes:
+def _content_type(request: HttpRequest) -> bytes:
     return dict(request.fields).get(b"content-type", b"").partition(b";")[0].strip().lower()
 
 
-def _encoding(request: Request) -> bytes:
+def _encoding(request: HttpRequest) -> bytes:
     return dict(request.fields).get(b"content-encoding", b"").lower() or b"identity"

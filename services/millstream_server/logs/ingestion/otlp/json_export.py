@@ -11,7 +11,7 @@ from typing import Any
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_to_wire import (
     UnknownField,

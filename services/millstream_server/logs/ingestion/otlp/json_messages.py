@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_to_wire import UnknownField, message_bytes
 
 # Python cannot convert messages of any depth. This is deeper than the 100 levels that Protobuf's

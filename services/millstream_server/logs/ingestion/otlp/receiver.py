@@ -17,11 +17,11 @@ from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, always
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
 
 # The handler parses an export in small steps, and derives its topics from ``otlp.logs.topic``.
-_EXPORT_LOGS = Row(
+_EXPORT_LOGS = MethodRow(
     EXPORT.name,
     LogExports.export,
     Operation.WRITE,
@@ -34,11 +34,11 @@ _EXPORT_LOGS = Row(
     request_bytes_max=EXPORT_BYTES_MAX,
     http_path=LOGS_PATH,
 )
-OTLP_LOGS_SERVICE = Service(EXPORT.containing_service, _EXPORT_LOGS)
+OTLP_LOGS_SERVICE = ServiceRows(EXPORT.containing_service, _EXPORT_LOGS)
 LOGS_METHOD = OTLP_LOGS_SERVICE.path(EXPORT.name)
 
 
-def _other_signal(signal: str, service: str) -> tuple[str, Row, str]:
+def _other_signal(signal: str, service: str) -> tuple[str, MethodRow, str]:
     return (
         service,
         replace(_EXPORT_LOGS, request_bytes_max=None, http_path=f"/v1/{signal}"),

@@ -9,7 +9,7 @@ from millstream_server.logs.ingestion.syslog.intake import SyslogIntake
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.transport.client_tasks import start_client_task
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
-from millstream_server.runtime.transport.listener import Listener, TlsContext
+from millstream_server.runtime.transport.listener import TcpListener, TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
 #: A connection that has been idle for this long is closed, but only to make space for another.
@@ -31,7 +31,7 @@ class TcpPort:
         on_refused: OnRefused,
     ) -> None:
         """Raises RuntimeError if the address cannot be used."""
-        self._listener = Listener(address, None, on_refused)
+        self._listener = TcpListener(address, None, on_refused)
         self._tls = tls
         self._handshakes = ConnectionLimiter(on_refused)
         self._handshakes.allow_for_tls()

@@ -14,11 +14,11 @@ from millstream.v1.line_service_pb2 import WriteLinesResponse
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.entries.decompression import compression_of
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.http_responses import http_status_of, retry_fields
 from millstream_server.logs.ingestion.text.upload import request_of, too_large
 from millstream_server.runtime.web.call import WebCall, WebContext
+from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
-from millstream_server.runtime.web.routes import HttpError, Route
+from millstream_server.runtime.web.routes import HttpError, HttpRoute
 from millstream_server.runtime.web.statuses import Status
 
 LINES_PATH = "/v1/lines"
@@ -28,10 +28,10 @@ _HOW = "POST the lines as the body, as with curl --data-binary @FILE"
 _LENGTH_DIGITS_MAX = 20
 
 
-def route_of(method: str) -> Route[WebContext]:
+def route_of(method: str) -> HttpRoute[WebContext]:
     """Return the route, given the path of the gRPC method."""
     handlers = dict.fromkeys((b"GET", b"PUT"), _reject_method)
-    return Route(LINES_PATH, {**handlers, b"POST": partial(_post, method)})
+    return HttpRoute(LINES_PATH, {**handlers, b"POST": partial(_post, method)})
 
 
 async def _reject_method(context: WebContext) -> None:

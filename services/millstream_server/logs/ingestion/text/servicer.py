@@ -11,7 +11,7 @@ from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
-from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
+from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, TextEntry
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
@@ -111,7 +111,9 @@ class _RunningUpload:
         return target
 
 
-def _entries_by_slice(reader: EntryReader, text: bytearray, now_ms: int) -> Iterator[list[Entry]]:
+def _entries_by_slice(
+    reader: EntryReader, text: bytearray, now_ms: int
+) -> Iterator[list[TextEntry]]:
     for start in range(0, len(text), _SLICE_BYTES):
         yield reader.feed(bytes(text[start : start + _SLICE_BYTES]), now_ms)
     yield reader.finish(now_ms)

@@ -11,13 +11,13 @@ from millstream._search.deep_json import decode_json
 from millstream_server.logs.line.formats.text import without_colours
 
 
-class Number(str):
+class JsonNumber(str):
     """A JSON number as it was written, so the text that a query matches occurs in the record."""
 
     __slots__ = ()
 
 
-class Repeated(list[Any]):
+class RepeatedValues(list[Any]):
     """The values of a name that occurs more than once."""
 
     __slots__ = ()
@@ -29,10 +29,10 @@ def gathered(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     for name, value in pairs:
         if name not in fields:
             fields[name] = value
-        elif type(fields[name]) is Repeated:
+        elif type(fields[name]) is RepeatedValues:
             fields[name].append(value)
         else:
-            fields[name] = Repeated((fields[name], value))
+            fields[name] = RepeatedValues((fields[name], value))
     return fields
 
 
@@ -43,12 +43,12 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 #: The escapes that need the exact decoder.
 COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
-_FAST = msgspec.json.Decoder(float_hook=Number).decode
+_FAST = msgspec.json.Decoder(float_hook=JsonNumber).decode
 #: Encodes decoded JSON well enough to count its colons.
 encode_colons = msgspec.json.Encoder(enc_hook=lambda number: 0).encode
 _EXACT = json.JSONDecoder(
-    parse_int=Number,
-    parse_float=Number,
+    parse_int=JsonNumber,
+    parse_float=JsonNumber,
     parse_constant=str,
     strict=False,
     object_pairs_hook=_object,
@@ -57,7 +57,7 @@ _EXACT = json.JSONDecoder(
 
 def parse_object(text: str) -> dict[str, Any] | None:
     """Return the members of a JSON object, or None for any other text. A number is an ``int`` or a
-    ``Number``. Raises RecursionError if the object is nested too deeply."""
+    ``JsonNumber``. Raises RecursionError if the object is nested too deeply."""
     if text.lstrip()[:1] != "{":
         return None
     fields: dict[str, Any]

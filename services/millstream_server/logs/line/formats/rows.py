@@ -26,7 +26,7 @@ class Format(msgspec.Struct, frozen=True, kw_only=True):
     #: Lower-case text that every such line contains, and few other lines do. ``0`` stands for any
     #: digit. It has no quote, slash or backslash, which JSON would escape. A search for a field or
     #: a level that the line does not spell out skips the records without it.
-    mark: str = ""
+    literal: str = ""
     #: Fields that queries find but readers need not see, such as those that the message shows.
     routine: tuple[str, ...] = ()
 
@@ -58,8 +58,8 @@ class Codes(NamedTuple):
     levels: Mapping[str, str]
     #: A regular expression for a code, ``%s``, among its neighbours in lower-case stored bytes.
     context: str
-    #: Replaces the format's mark, for a format whose lines do not all have a code.
-    mark: str = ""
+    #: Replaces the format's literal, for a format whose lines do not all have a code.
+    literal: str = ""
 
 
 class TextFormat(Format, frozen=True, kw_only=True):

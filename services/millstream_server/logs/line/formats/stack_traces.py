@@ -2,8 +2,8 @@
 
 import re
 
-#: Every stack trace contains one of these, like the mark of a format.
-STACK_TRACE_MARKS = ("(most recent call last)", "at ", "goroutine ", ".go:0", "stack trace:")
+#: Every stack trace contains one of these, like the literal of a format.
+STACK_TRACE_LITERALS = ("(most recent call last)", "at ", "goroutine ", ".go:0", "stack trace:")
 #: This key is an alias of ``exception`` only if it holds a stack trace, unlike ``stack=staging``.
 STACK_KEY = "stack"
 # Python's heading, the line before a frame of Java, .NET, JavaScript or PHP, zap's first frame, or

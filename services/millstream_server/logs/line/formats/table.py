@@ -19,7 +19,7 @@ _PRIORITY = Codes(
     "priority",
     {name: "|".join(map(str, range(code, 192, 8))) for code, name in enumerate(_SYSLOG_LEVELS)},
     "<%s>",
-    mark="0>",
+    literal="0>",
 )
 # A status follows the quoted request, or precedes HAProxy's bytes, cookies and termination state.
 # With a shared context, a scan needs one pass for all access logs.
@@ -193,7 +193,7 @@ FORMATS: tuple[Format, ...] = (
         },
         keys=("@t",),
         default_level="info",
-        mark="@t",
+        literal="@t",
         samples=(
             FormatSample(f'{{"@t":"{_TIME}","@mt":"no stock","@l":"Error"}}', "error", _CORE),
             FormatSample(f'{{"@t":"{_TIME}","@m":"no stock"}}', "info", _CORE),
@@ -309,7 +309,7 @@ FORMATS: tuple[Format, ...] = (
         name="cri",
         title="CRI (containerd and CRI-O)",
         is_wrapper=True,
-        mark=" std",
+        literal=" std",
         pattern=rf"(?P<time>{_ISO}) (?P<stream>stdout|stderr) (?P<logtag>[PF])(?: |\Z)",
         routine=("logtag",),
         samples=(FormatSample(f"{_TIME} stderr F no stock", None, {**_CORE, "stream": "stderr"}),),
@@ -328,7 +328,7 @@ FORMATS: tuple[Format, ...] = (
         name="compose",
         title="docker compose logs",
         is_wrapper=True,
-        mark=" |",
+        literal=" |",
         pattern=rf"(?=[\w.-]++ ++\|)(?!{_LEVEL} )"
         r"(?P<container>(?P<service>[a-zA-Z][\w.-]{0,127}?)[-_]\d{1,4}"
         r"|(?P<service2>[a-zA-Z][\w.-]*+))"
@@ -342,7 +342,7 @@ FORMATS: tuple[Format, ...] = (
         name="rfc5424",
         title="syslog (RFC 5424)",
         is_wrapper=True,
-        mark="0>",
+        literal="0>",
         pattern=r"<(?P<priority>\d{1,3})>1 (?P<time>\S++) (?P<host>\S++) (?P<service>\S++) "
         rf'(?P<pid>\S++) (?P<msgid>\S++) (?:-|(?P<_pairs>(?:\[(?:[^\]"]++|"{QUOTED}")*+\])++)) ?',
         codes=_PRIORITY,
@@ -382,7 +382,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="access",
         title="Access logs of nginx, Apache, gunicorn, Flask and Django",
-        mark="0] ",
+        literal="0] ",
         pattern=r"(?:(?:(?P<server>[\w.-]++:\d++) )?(?P<client>[^\s,]*+)"
         r"(?:, ?(?P<proxies>(?:[^\s,]++|, ?)++))? - (?P<user>[^\[\n]{1,128}?) "
         r"|(?P<client2>\S++) (?P<ident>\S++) (?P<user2>\S++) )?"
@@ -406,7 +406,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="uvicorn",
         title="uvicorn's access lines",
-        mark=" - ",
+        literal=" - ",
         pattern=rf"(?:INFO: +)?(?P<client>\S{{0,64}}?)(?::(?P<client_port>\d++))? - "
         rf'"(?P<message>{_REQUEST})" '
         r"(?P<status>\d{3})\b ?(?P<reason>[A-Za-z' -]*+\Z)?(?P<rest>.*)",
@@ -421,7 +421,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="haproxy",
         title="HAProxy's HTTP log",
-        mark="0] ",
+        literal="0] ",
         pattern=r"(?=\S++ \[)(?P<client>\S{1,64}):(?P<client_port>\d++) "
         r"\[(?P<time>\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d\.\d{3})\] "
         r"(?P<frontend>[^\s~]++)~? (?P<backend>[^\s/]++)/(?P<server>\S++) "
@@ -452,7 +452,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="nginx",
         title="nginx's error log",
-        mark="0#0",
+        literal="0#0",
         pattern=r"(?P<time>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) \[(?P<level>[a-z]++)\] "
         r"(?P<pid>\d++)#\d++: (?:\*(?P<connection>\d++) )?"
         r"(?:(?P<message>.*?), client: (?P<client>[^,]++), server: (?P<server>[^,]*+)"
@@ -472,7 +472,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="apache",
         title="Apache's error log",
-        mark="0] [",
+        literal="0] [",
         pattern=r"\[(?P<time>\w{3} \w{3} [ \d]\d [\d:.]{8,15} \d{4})\] "
         rf"\[(?:(?P<logger>\w*+):)?(?P<level>{_LEVEL})\] "
         r"(?:\[pid (?P<pid>\d++)(?::tid (?P<thread>\d++))?\] )?"
@@ -490,7 +490,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="postgresql",
         title="PostgreSQL",
-        mark=":  ",
+        literal=":  ",
         pattern=r"(?P<time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d++)? (?:[A-Z]{3,5}|[-+]\d++)) "
         r"\[(?P<pid>\d++)(?:-\d++)?\]:? "
         r"(?:(?P<user>[^\s@]*+)@(?P<database>\S*+) |(?P<session>[^\n]{1,200}?) ??)??"
@@ -518,7 +518,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="mysql",
         title="MySQL and MariaDB",
-        mark="0 [",
+        literal="0 [",
         pattern=rf"(?P<time>{_ISO}|\d{{4}}-\d\d-\d\d [ \d]\d:\d\d:\d\d) (?P<thread>\d++) "
         r"\[(?:(?P<level>ERROR|Warning)|(?P<_code>Note|System))\] "
         r"(?:\[(?P<code>MY-\d++)\] \[(?P<logger>\w++)\] )?",
@@ -535,7 +535,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="redis",
         title="Redis and Valkey",
-        mark=" 00:00:00.000 ",
+        literal=" 00:00:00.000 ",
         pattern=r"(?P<pid>\d++):(?P<role>[MSCX]) "
         r"(?P<time>\d\d \w{3} \d{4} \d\d:\d\d:\d\d\.\d{3}) "
         rf"(?=(?P<_code>{_REDIS_FAILURE}|[-.*#] )). ",
@@ -559,7 +559,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="klog",
         title="klog and glog",
-        mark="0000 00:00:00.",
+        literal="0000 00:00:00.",
         pattern=r"(?P<_code>[DIWEF])(?P<time>(?:\d{4}){1,2} \d\d:\d\d:\d\d\.\d++) ++"
         r"(?P<pid>\d++) (?P<caller>[^\s\]]++)\] ?",
         codes=Codes("_code", _LETTERS, r"%s\d{4,8} \d\d:"),
@@ -574,7 +574,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="zap",
         title="zap's console format",
-        mark=".go:0",
+        literal=".go:0",
         pattern=rf"(?=\S++\t)(?P<time>{_ISO}|\d[\d.e+]{{9,24}}+)\t(?P<level>{_LEVEL})\t"
         r"(?:(?P<logger>\S++)\t)??(?P<caller>[^\s:]++(?<=\.go):\d++)\t"
         r"(?:(?P<message>[^\t\n]++)(?:\t(?P<_json>\{[^\n]*+))?"
@@ -599,7 +599,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="php",
         title="PHP's error log",
-        mark="php ",
+        literal="php ",
         pattern=r"(?:\[(?P<time>\d\d-\w{3}-\d{4} \d\d:\d\d:\d\d(?: UTC)?)"
         r"(?: (?P<time_zone>[\w/+:-]++))?\] )?PHP (?:(?P<level>Fatal) error"
         r"|(?:Parse|Recoverable fatal|Catchable fatal) (?P<level2>error)"
@@ -619,7 +619,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="logcat",
         title="Android's logcat",
-        mark=" 00:00:00.000 ",
+        literal=" 00:00:00.000 ",
         pattern=r"(?P<time>\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) ++(?P<pid>\d++) ++(?P<thread>\d++) "
         r"(?P<_code>[VDIWEF]) (?:(?P<logger>[^\s:]++) *+: )?",
         codes=Codes("_code", {"trace": "V", **_LETTERS}, r"\.\d\d\d +\d+ +\d+ %s "),
@@ -630,7 +630,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="celery",
         title="Celery",
-        mark=",000: ",
+        literal=",000: ",
         pattern=r"\[(?P<time>[\d-]{10} [\d:]{8},\d{3}): "
         r"(?P<level>[A-Z]++)/(?P<process>[^\]\n]++)\] "
         r"(?:(?=(?:Task )?(?P<task>[\w.]++)\[(?P<task_id>[\w-]{36})\]))?",
@@ -648,13 +648,13 @@ FORMATS: tuple[Format, ...] = (
         title=".NET's console",
         pattern=r"(?:(?P<level>trce|dbug|info|warn|crit)|(?P<_code>fail)): "
         r"(?P<logger>[\w.]++)\[\d++\]\s*+",
-        codes=Codes("_code", {"error": "fail"}, "%s: ", mark="fail: "),
+        codes=Codes("_code", {"error": "fail"}, "%s: ", literal="fail: "),
         samples=(FormatSample("fail: Shop.Cart[0]\n      no stock", "error", _MESSAGE),),
     ),
     TextFormat(
         name="python-traceback",
         title="Python's tracebacks",
-        mark="(most recent call last)",
+        literal="(most recent call last)",
         pattern=r"(?=(?: *+\+ Exception Group )?(?P<_code>Traceback) \(most recent call last\):)",
         codes=Codes("_code", {"error": "Traceback"}, r"%s \(most"),
         samples=(
@@ -668,7 +668,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="exception",
         title="Uncaught exceptions of Java and .NET",
-        mark="exception",
+        literal="exception",
         pattern=r'(?=Exception in thread "|Unhandled [eE]xception[.:]'
         r"|[\w.$]++(?<=Exception)(?:: |\r?\n|\Z))"
         r"(?=.*?(?P<_code>[eE]xception))",
@@ -707,7 +707,7 @@ FORMATS: tuple[Format, ...] = (
     TextFormat(
         name="panic",
         title="Panics of Go and Rust",
-        mark="panic",
+        literal="panic",
         pattern=r"(?=(?:thread '[^'\n]*+' (?:\(\d++\) )?)?(?P<_code>panic)(?:: |ked at ))",
         codes=Codes("_code", {"error": "panic"}, "%s"),
         samples=(FormatSample("panic: no stock\n\ngoroutine 1 [running]:", "error", {}),),

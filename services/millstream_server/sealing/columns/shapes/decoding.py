@@ -18,19 +18,23 @@ import stringzilla
 from numpy.typing import NDArray
 
 from millstream_server.logs.line.fields import Fields
-from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
-from millstream_server.sealing.columns.shapes.objects import Objects
+from millstream_server.logs.line.formats.json_object import (
+    COLON_OR_ESCAPE,
+    JsonNumber,
+    encode_colons,
+)
+from millstream_server.sealing.columns.shapes.objects import JsonObjects
 
 _SAMPLE_LINES = 64
 _STRUCT_KEYS_MAX = 64
 # If more than one in this many lines has other keys than the sample, dicts are faster after all.
 _LINES_PER_MISFIT_MIN = 32
-_decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
+_decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decode
 
 
 def decode_objects(
     values: Sequence[bytes], keys: set[str] | None, *, as_dicts: bool = False
-) -> tuple[Objects, NDArray[np.intp]]:
+) -> tuple[JsonObjects, NDArray[np.intp]]:
     """Return the objects whose members with these keys, or else with any key, are certainly right.
     Also returns the indexes of their lines."""
     objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
@@ -42,12 +46,12 @@ def decode_objects(
     return objects.without(wrong), np.delete(indexes, list(wrong))
 
 
-def _as_dicts(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
+def _as_dicts(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]]:
     dicts: list[Fields] = []
     with suppress(ValueError, RecursionError):  # This is faster, but stops at a line of text.
         dicts += map(_decode_dict, values)
     dicts += map(_dict_in, values[len(dicts) :])
-    return Objects(dicts), set(compress(count(), map(not_, dicts)))
+    return JsonObjects(dicts), set(compress(count(), map(not_, dicts)))
 
 
 def _dict_in(value: bytes) -> Fields:
@@ -57,7 +61,7 @@ def _dict_in(value: bytes) -> Fields:
         return {}
 
 
-def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
+def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
     """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
     Returns None if too many lines do not fit."""
     sample = map(_dict_in, values[:: len(values) // _SAMPLE_LINES | 1])
@@ -79,7 +83,7 @@ def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
             structs.append(decode(b"{}"))
             if len(failed) * _LINES_PER_MISFIT_MIN > len(values):
                 return None
-    return Objects(structs, attributes), failed
+    return JsonObjects(structs, attributes), failed
 
 
 @lru_cache(maxsize=64)
@@ -90,10 +94,10 @@ def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict
         for key, attribute in attributes.items()
     ]
     struct = msgspec.defstruct("Members", members, forbid_unknown_fields=True, gc=False)
-    return msgspec.json.Decoder(struct, float_hook=Number).decode, attributes
+    return msgspec.json.Decoder(struct, float_hook=JsonNumber).decode, attributes
 
 
-def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -> Iterator[int]:
+def _inexact(values: Sequence[bytes], decoded: JsonObjects, keys: set[str] | None) -> Iterator[int]:
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
     data = b"".join(values)
@@ -111,7 +115,7 @@ def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -
         yield from range(len(values))
 
 
-def _occur_once(keys: set[str], objects: Objects, data: bytes) -> bool:
+def _occur_once(keys: set[str], objects: JsonObjects, data: bytes) -> bool:
     """True if each object has one text for each key. For a few keys, this is cheaper than counting
     colons. Numbers do not qualify, because any repeated key changes how the parser reads ``-0``."""
     return (

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from millstream_server.logs.line.fields import NESTED, Fields
-from millstream_server.logs.line.formats.json_object import Number
+from millstream_server.logs.line.formats.json_object import JsonNumber
 from millstream_server.logs.line.layers import MESSAGE
 
 #: The keys that lead to a member, and an *input* for each object. Inputs are equal only if the
@@ -19,11 +19,11 @@ Place = tuple[tuple[str, ...], Sequence[Hashable]]
 MISSING = msgspec.UNSET
 _OBJECT = object()
 _EMPTY_ARRAY = object()
-_UNCHANGED = {str, int, Number, type(None), type(MISSING)}
+_UNCHANGED = {str, int, JsonNumber, type(None), type(MISSING)}
 _NO_FIELDS: Fields = {}
 
 
-class Objects:
+class JsonObjects:
     """One object from each of some lines."""
 
     def __init__(
@@ -37,21 +37,21 @@ class Objects:
         self.objects = objects
         self._path = path
         self._members: dict[str, tuple[list[Any], set[type]]] = {}
-        self._inner: dict[str, Objects] = {}
+        self._inner: dict[str, JsonObjects] = {}
 
     @cached_property
     def keys(self) -> set[str]:
         """The keys that the objects may have."""
         return set(self._attributes) if self._attributes else set().union(*self.objects)
 
-    def without(self, indexes: set[int]) -> "Objects":
+    def without(self, indexes: set[int]) -> "JsonObjects":
         """Return the objects at the other indexes."""
         if not indexes:
             return self
         kept = list(self.objects)
         for index in sorted(indexes, reverse=True):
             del kept[index]
-        return Objects(kept, self._attributes, self._path)
+        return JsonObjects(kept, self._attributes, self._path)
 
     def values(self, key: str) -> list[Any]:
         """Return one member of each object, or ``MISSING``."""
@@ -70,7 +70,7 @@ class Objects:
         return {key: cells[index::width] for index, key in enumerate(self._attributes)}
 
     def places(self, names: Sequence[str]) -> Iterator[Place]:
-        """Yield every place at which ``Field.locate_in`` may find one of these names."""
+        """Yield every place at which ``LineField.locate_in`` may find one of these names."""
         yield from self._places(names)
         for key in (*NESTED, MESSAGE):
             if key in self.keys:
@@ -102,7 +102,7 @@ class Objects:
         if dict in types:
             if key not in self._inner:
                 inner = [value if type(value) is dict else _NO_FIELDS for value in values]
-                self._inner[key] = Objects(inner, path=path)
+                self._inner[key] = JsonObjects(inner, path=path)
             yield from self._inner[key]._places(names)
 
     def _member(self, key: str) -> tuple[list[Any], set[type]]:

@@ -11,22 +11,22 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
-from millstream_server.sealing.columns.shapes.objects import MISSING, Objects
+from millstream_server.sealing.columns.shapes.objects import MISSING, JsonObjects
 
 
-class Shape(NamedTuple):
+class LineShape(NamedTuple):
     """Lines with the same formats."""
 
     formats: Hashable
     rows: NDArray[np.intp]
     #: The fields of each layer, and then the pairs and readings of the text.
-    parts: Sequence[Objects]
-    #: ``Line.free_text`` of each line, unless none of them can name a field.
+    parts: Sequence[JsonObjects]
+    #: ``ParsedLine.free_text`` of each line, unless none of them can name a field.
     texts: Sequence[str] = ()
 
-    def inputs(self, field: Field) -> list[tuple[Hashable, Sequence[Hashable]]]:
+    def inputs(self, field: LineField) -> list[tuple[Hashable, Sequence[Hashable]]]:
         """Return the origin of each input, and its value in each line. Lines with the same formats,
         inputs and headers have the same cell."""
         is_level = field.name == LEVEL.name
@@ -43,7 +43,7 @@ class Shape(NamedTuple):
         return inputs
 
 
-def shapes_of(lines: Mapping[int, Line]) -> Iterator[Shape]:
+def shapes_of(lines: Mapping[int, ParsedLine]) -> Iterator[LineShape]:
     """Parse lines, which are given by row, and group them."""
     groups = defaultdict(list)
     for row, line in lines.items():
@@ -55,10 +55,10 @@ def shapes_of(lines: Mapping[int, Line]) -> Iterator[Shape]:
         may_name_fields = bool(formats[0])
         group = [lines[row] for row in rows]
         parts = [
-            Objects([layer.fields for layer in layers])
+            JsonObjects([layer.fields for layer in layers])
             for layers in zip(*(line.layers for line in group), strict=True)
         ]
         if may_name_fields:
-            parts += map(Objects, zip(*map(Line.pairs, group), strict=True))
+            parts += map(JsonObjects, zip(*map(ParsedLine.pairs, group), strict=True))
         texts = [line.free_text for line in group] if may_name_fields else []
-        yield Shape(formats, np.array(rows), parts, texts)
+        yield LineShape(formats, np.array(rows), parts, texts)

@@ -12,8 +12,8 @@ import numpy as np
 
 from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
 from millstream_server.sealing.columns.cells import Cell, Mask
-from millstream_server.sealing.columns.extraction import Lines, extract
-from millstream_server.sealing.columns.origins import Origin, Origins, with_labels
+from millstream_server.sealing.columns.extraction import RawLines, extract
+from millstream_server.sealing.columns.origins import LineOrigin, RowOrigins, with_labels
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
 
@@ -35,17 +35,17 @@ class StreamCount(NamedTuple):
     size_bytes: int
 
 
-def streams_in(lines: Lines) -> tuple[list[StreamCount], Mask]:
+def streams_in(lines: RawLines) -> tuple[list[StreamCount], Mask]:
     """Return ``count_streams`` for lines that have no columns yet."""
     row_count = len(lines.values)
     table = extract(STANDARD_FIELDS, lines)
-    origins = Origins.of(row_count, lines.headers)
+    origins = RowOrigins.of(row_count, lines.headers)
     sizes = np.array([len(value or b"") for value in lines.values])
     return count_streams(table, origins, sizes, np.ones(row_count, bool))
 
 
 def count_streams(
-    table: FieldTable, origins: Origins, sizes: Integers, wanted: Mask
+    table: FieldTable, origins: RowOrigins, sizes: Integers, wanted: Mask
 ) -> tuple[list[StreamCount], Mask]:
     """Count the wanted rows, given their standard fields. Also returns the rows that were left
     out because their lines must be parsed."""
@@ -55,12 +55,12 @@ def count_streams(
     return listed(merged(entries), origins.distinct, [cells.distinct for cells in columns]), left
 
 
-def derived_columns(table: FieldTable, origins: Origins) -> list[Cells]:
+def derived_columns(table: FieldTable, origins: RowOrigins) -> list[Cells]:
     """Return the cells of ``DERIVED_FIELDS``."""
     return list(map(with_labels(table, DERIVED_FIELDS, origins.cells).cells, DERIVED_FIELDS))
 
 
-def row_entries(origins: Origins, columns: Sequence[Cells], sizes: Integers) -> Integers:
+def row_entries(origins: RowOrigins, columns: Sequence[Cells], sizes: Integers) -> Integers:
     """Return a matrix with an entry for each line."""
     codes = [cells.codes for cells in columns]
     return np.array([origins.codes, *codes, np.ones_like(sizes), sizes], np.int64)
@@ -75,7 +75,7 @@ def merged(entries: Integers) -> Integers:
 
 
 def listed(
-    entries: Integers, origins: Sequence[Origin], values: Sequence[Sequence[Cell]]
+    entries: Integers, origins: Sequence[LineOrigin], values: Sequence[Sequence[Cell]]
 ) -> list[StreamCount]:
     """Decode entries, given what their codes stand for."""
     counts = []

@@ -14,11 +14,17 @@ import msgspec
 import numpy as np
 
 from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
-from millstream_server.sealing.columns.cells import IRREGULAR, Cell, Readings, Table, Verdict
-from millstream_server.sealing.columns.extraction import Lines
+from millstream_server.sealing.columns.cells import (
+    IRREGULAR,
+    Cell,
+    CellReadings,
+    CellTable,
+    MatchVerdict,
+)
+from millstream_server.sealing.columns.extraction import RawLines
 from millstream_server.sealing.columns.origins import (
-    Origin,
-    Origins,
+    LineOrigin,
+    RowOrigins,
     label_fields,
     label_name,
 )
@@ -56,12 +62,12 @@ class _StreamSummary(msgspec.Struct, array_like=True):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_summary = msgspec.msgpack.Decoder(_StreamSummary | None).decode
-_decode_origin = msgspec.msgpack.Decoder(Origin).decode
+_decode_origin = msgspec.msgpack.Decoder(LineOrigin).decode
 
 
-def summarize_streams(table: FieldTable, lines: Lines, sizes: Integers) -> bytes:
+def summarize_streams(table: FieldTable, lines: RawLines, sizes: Integers) -> bytes:
     """Return the summary of some lines, given their standard fields and their sizes."""
-    origins = Origins.of(table.row_count, lines.headers)
+    origins = RowOrigins.of(table.row_count, lines.headers)
     if len(origins.distinct) > _ORIGINS_MAX:
         return zlib.compress(_encode(None))
     summary = _StreamSummary(list(map(_encode, origins.distinct)), _packed(origins.codes, _CODE))
@@ -78,7 +84,7 @@ def summarize_streams(table: FieldTable, lines: Lines, sizes: Integers) -> bytes
     return zlib.compress(_encode(summary))
 
 
-def _resolved(name: str, cells: Cells, lines: Lines) -> Cells:
+def _resolved(name: str, cells: Cells, lines: RawLines) -> Cells:
     """Replace a label's irregular cells by parsing their lines, unless that takes too long."""
     rows = np.flatnonzero(cells.irregular()).tolist()
     if not rows or len(rows) > _IRREGULAR_ROWS_MAX or any(map(lines.is_huge, rows)):
@@ -143,16 +149,16 @@ class StreamSummaries:
         values = [self._values] * len(DERIVED_FIELDS)
         return listed(merged(np.hstack(parts)), self._origins, values), unknown
 
-    def origins(self, groups: Sequence[int]) -> Origins | None:
+    def origins(self, groups: Sequence[int]) -> RowOrigins | None:
         """Return the origin of each row of some row groups, if all are known."""
         if not groups or not all(number in self._groups for number in groups):
             return None
         stored = map(self._groups.__getitem__, groups)
         codes = [group.origins.take(_unpacked(group.codes, _CODE)) for group in stored]
-        return Origins(np.concatenate(codes), self._origins, self._cells)
+        return RowOrigins(np.concatenate(codes), self._origins, self._cells)
 
     def shared_cells(self, groups: Integers, field: str) -> Cells:
-        """Return ``Origin.cell`` for whole row groups. It is irregular if their rows differ."""
+        """Return ``LineOrigin.cell`` for whole row groups. It is irregular if their rows differ."""
         cells = self._origin_cells(field)
         shared: list[Cell] = [IRREGULAR] * self._group_count
         for number, group in self._groups.items():
@@ -162,7 +168,7 @@ class StreamSummaries:
         codes, distinct = Cells.of(shared)
         return Cells(codes.take(groups), distinct)
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the row groups in which all of a label's cells are accepted, and those in which
         any may be."""
         verdict = FieldTable(self._group_count, {}).undecided()
@@ -184,21 +190,21 @@ class StreamSummaries:
         return verdict
 
     def _origin_cells(self, field: str) -> Cells:
-        return Origins(np.arange(len(self._origins)), self._origins, self._cells).cells(field)
+        return RowOrigins(np.arange(len(self._origins)), self._origins, self._cells).cells(field)
 
 
 class LabelledGroups(NamedTuple):
-    """A ``Table`` with an entry for each row group, which has labels as well as fields."""
+    """A ``CellTable`` with an entry for each row group, which has labels as well as fields."""
 
-    values: Table
+    values: CellTable
     streams: Callable[[], StreamSummaries | None]
 
-    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+    def test(self, field: str, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the verdict of the summaries that have the field."""
         streams = self.streams() if label_fields([field]) else None
         return (streams or self.values).test(field, accepts)
 
-    def undecided(self) -> Verdict:
+    def undecided(self) -> MatchVerdict:
         """Return the verdict that any row group may match."""
         return self.values.undecided()
 

@@ -4,8 +4,8 @@ import operator
 from collections.abc import Callable
 from functools import partial
 
-from millstream_server.search.language.patterns import Pattern
-from millstream_server.search.logql.pipeline.processed import Filter, Processed
+from millstream_server.search.language.patterns import Regex
+from millstream_server.search.logql.pipeline.processed import Filter, ProcessedLine
 from millstream_server.search.logql.syntax.tree import Comparison, LabelFilter, Matcher
 from millstream_server.search.logql.syntax.units import convert
 
@@ -26,7 +26,7 @@ def acceptor_for(matcher: Matcher) -> Callable[[str], bool]:
     is_positive = matcher.operator == "=~"
     if matcher.value == ".+":  # Most dashboards use it, and a call of RE2 takes microseconds.
         return lambda value: bool(value) == is_positive
-    pattern = Pattern(f"(?s){matcher.value}")
+    pattern = Regex(f"(?s){matcher.value}")
     return lambda value: pattern.matches_whole(value) == is_positive
 
 
@@ -43,7 +43,7 @@ def filter_for(condition: LabelFilter) -> Filter:
     return lambda line: combine(passes(line) for passes in filters)
 
 
-def _compares(comparison: Comparison, line: Processed) -> bool:
+def _compares(comparison: Comparison, line: ProcessedLine) -> bool:
     """A line whose value cannot be converted passes with an error."""
     text = line.get(comparison.name)
     if not text:

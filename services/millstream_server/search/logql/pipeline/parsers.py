@@ -14,10 +14,10 @@ from typing import Any
 import msgspec
 
 from millstream_server.logs.line.fields import as_text, without_surrogates
-from millstream_server.logs.line.formats.json_object import Repeated, parse_object
+from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.streams import sanitized
-from millstream_server.search.logql.pipeline.processed import Needed, Processed
+from millstream_server.search.logql.pipeline.processed import Needed, ProcessedLine
 from millstream_server.search.logql.syntax.tree import Json, Logfmt
 
 _JSON_ERROR = "JSONParserErr"
@@ -35,7 +35,7 @@ _decode_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _decode_string = json.JSONDecoder(strict=False).decode
 
 
-def extract_json(stage: Json, needed: Needed, line: Processed) -> None:
+def extract_json(stage: Json, needed: Needed, line: ProcessedLine) -> None:
     """Run ``| json``."""
     if not stage.extractions:
         members = _members(line)
@@ -54,7 +54,7 @@ def extract_json(stage: Json, needed: Needed, line: Processed) -> None:
         line.fail(_JSON_ERROR, "the line is not a JSON object or array")
 
 
-def unpack(line: Processed) -> None:
+def unpack(line: ProcessedLine) -> None:
     """Run ``| unpack``, which restores a line and the labels that its sender packed around it."""
     texts = {key: value for key, value in _members(line).items() if type(value) is str}
     if _PACKED_LINE in texts:
@@ -63,7 +63,7 @@ def unpack(line: Processed) -> None:
         _flatten(texts, line)
 
 
-def extract_logfmt(stage: Logfmt, line: Processed) -> None:
+def extract_logfmt(stage: Logfmt, line: ProcessedLine) -> None:
     """Run ``| logfmt``."""
     for key, quoted, bare in _LOGFMT_WORD.findall(line.text):
         value = _unquoted(quoted) if quoted else bare
@@ -79,7 +79,7 @@ def extract_logfmt(stage: Logfmt, line: Processed) -> None:
                     line.extract(name, value)
 
 
-def _members(line: Processed) -> dict[str, Any]:
+def _members(line: ProcessedLine) -> dict[str, Any]:
     if line.members:
         return line.members
     with suppress(RecursionError):
@@ -97,14 +97,14 @@ def _keys_for(labels: frozenset[str], keys: tuple[str, ...]) -> list[str]:
     return [key for key in keys if f" {sanitized(key)}" in names]
 
 
-def _flatten(members: dict[str, Any], line: Processed) -> None:
+def _flatten(members: dict[str, Any], line: ProcessedLine) -> None:
     pending: list[tuple[str, Iterator[tuple[str, Any]]]] = [("", iter(members.items()))]
     names_length = 0
     while pending:
         prefix, items = pending[-1]
         for key, found in items:
             name = prefix + key
-            value = found[0] if type(found) is Repeated else found
+            value = found[0] if type(found) is RepeatedValues else found
             names_length += len(name)
             if names_length > _NAMES_LENGTH_MAX:
                 line.fail(_JSON_ERROR, "the line has too many fields; name the ones to extract")

@@ -4,22 +4,22 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from millstream_server.logs.line import streams
-from millstream_server.logs.line.fields import Field, Fields, Line
+from millstream_server.logs.line.fields import Fields, LineField, ParsedLine
 from millstream_server.logs.line.layers import BYTES_KEY
-from millstream_server.sealing.columns.cells import Readings, Table, Verdict
+from millstream_server.sealing.columns.cells import CellReadings, CellTable, MatchVerdict
 from millstream_server.search.language.parser import QueryError
-from millstream_server.search.language.requirements import Required
-from millstream_server.search.language.terms import Condition
+from millstream_server.search.language.requirements import Requirements
+from millstream_server.search.language.terms import FieldCondition
 from millstream_server.search.logql.errors import LogQLError
-from millstream_server.search.logql.pipeline.clues import clues_for
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
 from millstream_server.search.logql.pipeline.processed import (
     ERROR,
     ERROR_DETAILS,
     Filter,
     Needed,
-    Processed,
+    ProcessedLine,
 )
+from millstream_server.search.logql.pipeline.required_literals import literals_for
 from millstream_server.search.logql.pipeline.stages import (
     function_for,
     may_change,
@@ -69,48 +69,50 @@ class Pipeline:
         tests = list(self._tests_of_cells())
         self._cell_tests = [test for test in tests if test is not None]
         self._cells_suffice = all(tests) and not self._text_filters
-        self._last: tuple[Line | None, Processed | None] = None, None
+        self._last: tuple[ParsedLine | None, ProcessedLine | None] = None, None
 
     def keeps(self, name: str) -> bool:
         """True if no stage can add, change or remove a label."""
         return self._is_kept(name, self._stages)
 
-    def process(self, line: Line) -> Processed | None:
+    def process(self, line: ParsedLine) -> ProcessedLine | None:
         """Return a line after all stages, or None if it is filtered out."""
         if self._last[0] is not line:
             self._last = line, self._run(line)
         return self._last[1]
 
-    def matches(self, line: Line) -> bool:
+    def matches(self, line: ParsedLine) -> bool:
         if self._matches_by_processing:
             return self.process(line) is not None
         return self._passes_text_filters(_text_of(line)) and all(
             accepts(streams.stream_label(line, name)) for name, accepts in self._selector
         )
 
-    def decide(self, table: Table) -> Verdict:
+    def decide(self, table: CellTable) -> MatchVerdict:
         none, possible = table.undecided()
         certain = possible.copy() if self._cells_suffice else none
         for field, accepts in self._cell_tests:
             verdict = table.test(field, accepts)
             certain = certain & verdict.certain
             possible = possible & verdict.possible
-        return Verdict(certain, possible)
+        return MatchVerdict(certain, possible)
 
-    def matched_texts(self, line: Line) -> Iterator[str]:
+    def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         return iter(())
 
-    def required(self) -> Required:
+    def required(self) -> Requirements:
         usable: list[tree.Stage] = []
         has_renamed = False
         for stage in self.query.stages:
             has_renamed |= isinstance(stage, tree.LabelFormat)
             if isinstance(stage, tree.LineFilter) or not has_renamed:
                 usable.append(stage)
-        return [clues for stage in (*usable, *self._matchers) for clues in clues_for(stage)]
+        return [
+            literals for stage in (*usable, *self._matchers) for literals in literals_for(stage)
+        ]
 
-    def conditions(self) -> Iterator[Condition]:
-        return (Condition(Field(field), "text") for field, _ in self._cell_tests)
+    def conditions(self) -> Iterator[FieldCondition]:
+        return (FieldCondition(LineField(field), "text") for field, _ in self._cell_tests)
 
     def _add(self, stage: tree.Stage) -> None:
         if isinstance(stage, tree.LineFilter) and not self.changes_text:
@@ -132,7 +134,7 @@ class Pipeline:
     def _is_kept(self, name: str, stages: Sequence[tree.Stage]) -> bool:
         return not any(may_change(each, name, is_present=name in self._present) for each in stages)
 
-    def _tests_of_cells(self) -> Iterator[tuple[str, Callable[[Readings], bool]] | None]:
+    def _tests_of_cells(self) -> Iterator[tuple[str, Callable[[CellReadings], bool]] | None]:
         """Yield a field and the test of its cells for each filter, or None if it needs the line."""
         for matcher in self._matchers:
             test = partial(_passes, filter_for(matcher), matcher.name)
@@ -153,7 +155,7 @@ class Pipeline:
     def _passes_text_filters(self, text: str) -> bool:
         return not self._text_filters or all(accepts(text) for accepts in self._text_filters)
 
-    def _stream_labels(self, line: Line) -> streams.Labels:
+    def _stream_labels(self, line: ParsedLine) -> streams.Labels:
         if self._needed is None or streams.split_headers(line.headers)[0] is not None:
             return streams.stream_labels(line)
         labels = {streams.TOPIC: line.topic}
@@ -162,7 +164,7 @@ class Pipeline:
                 labels[name] = value
         return labels
 
-    def _run(self, line: Line) -> Processed | None:
+    def _run(self, line: ParsedLine) -> ProcessedLine | None:
         text = _text_of(line)
         if not self._passes_text_filters(text):
             return None
@@ -171,7 +173,7 @@ class Pipeline:
             if not accepts(labels.get(name, "")):
                 return None
         metadata = streams.structured_metadata(line.headers, labels) if line.headers else {}
-        processed = Processed(text, labels, metadata)
+        processed = ProcessedLine(text, labels, metadata)
         if text == line.text:
             processed.members = _written_members(line)
         for function in self._functions:
@@ -180,11 +182,11 @@ class Pipeline:
         return processed
 
 
-def _text_of(line: Line) -> str:
+def _text_of(line: ParsedLine) -> str:
     return line.value.decode("utf-8", "replace")
 
 
-def _written_members(line: Line) -> Fields | None:
+def _written_members(line: ParsedLine) -> Fields | None:
     """Return the line's parsed JSON, unless the line's format may have changed the members."""
     if line.json and not line.json.lifted_keys and BYTES_KEY not in line.json.fields:
         return line.json.fields
@@ -207,5 +209,5 @@ def _is_filter(stage: tree.Stage) -> bool:
     return isinstance(stage, tree.LineFilter | tree.LabelFilter)
 
 
-def _passes(passes: Filter, name: str, cell: Readings) -> bool:
-    return passes(Processed("", {name: cell.value or ""}, {}))
+def _passes(passes: Filter, name: str, cell: CellReadings) -> bool:
+    return passes(ProcessedLine("", {name: cell.value or ""}, {}))

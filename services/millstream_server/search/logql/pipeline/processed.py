@@ -9,7 +9,7 @@ ERROR = "__error__"
 ERROR_DETAILS = "__error_details__"
 
 
-class Processed:
+class ProcessedLine:
     """A line's text and labels. No name occurs in more than one kind of label."""
 
     __slots__ = ("members", "metadata", "parsed", "stream", "text")
@@ -54,6 +54,6 @@ class Processed:
 #: The only labels that must be correct, or None for all labels.
 Needed = frozenset[str] | None
 #: Returns False if the line is filtered out.
-Filter = Callable[[Processed], bool]
+Filter = Callable[[ProcessedLine], bool]
 #: Changes the labels or the text of a line.
-Change = Callable[[Processed], None]
+Change = Callable[[ProcessedLine], None]

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 
 from millstream_server.logs.line.streams import EXTRACTED
-from millstream_server.search.language.patterns import Pattern
+from millstream_server.search.language.patterns import Regex
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for, filter_for
 from millstream_server.search.logql.pipeline.parsers import (
     extract_json,
@@ -17,7 +17,7 @@ from millstream_server.search.logql.pipeline.processed import (
     Change,
     Filter,
     Needed,
-    Processed,
+    ProcessedLine,
 )
 from millstream_server.search.logql.syntax import tree
 
@@ -51,7 +51,7 @@ def text_filter_for(stage: tree.LineFilter) -> Callable[[str], bool]:
     is_positive = stage.operator in ("|=", "|~")
     if stage.operator in ("|=", "!="):
         return lambda text: any(value in text for value in values) == is_positive
-    patterns = list(map(Pattern, values))
+    patterns = list(map(Regex, values))
     return lambda text: any(each.first_match(text) is not None for each in patterns) == is_positive
 
 
@@ -100,24 +100,24 @@ def may_fail(stage: tree.Stage) -> bool:
 _Listed = list[tuple[str, Callable[[str], bool] | None]]
 
 
-def _selected(listed: _Listed, line: Processed) -> set[str]:
+def _selected(listed: _Listed, line: ProcessedLine) -> set[str]:
     return {name for name, accepts in listed if accepts is None or accepts(line.get(name))}
 
 
-def _drop(listed: _Listed, line: Processed) -> None:
+def _drop(listed: _Listed, line: ProcessedLine) -> None:
     for name in _selected(listed, line):
         line.remove(name)
         if name == ERROR:
             line.remove(ERROR_DETAILS)
 
 
-def _keep(listed: _Listed, line: Processed) -> None:
+def _keep(listed: _Listed, line: ProcessedLine) -> None:
     kept = _selected(listed, line) | {ERROR, ERROR_DETAILS}
     for name in {*line.stream, *line.metadata, *line.parsed} - kept:
         line.remove(name)
 
 
-def _rename(stage: tree.LabelFormat, line: Processed) -> None:
+def _rename(stage: tree.LabelFormat, line: ProcessedLine) -> None:
     for new, old in stage.renames:
         if value := line.get(old):
             line.remove(old)

@@ -3,7 +3,7 @@
 import re
 from typing import Literal, cast, get_args
 
-from millstream_server.search.language.patterns import Pattern
+from millstream_server.search.language.patterns import Regex
 from millstream_server.search.logql.syntax import tree
 from millstream_server.search.logql.syntax.tokens import Tokens, unquote
 from millstream_server.search.logql.syntax.units import convert
@@ -94,7 +94,7 @@ def read_unwrap(tokens: Tokens) -> tree.Unwrap | None:
 
 def _matches_empty(matcher: tree.Matcher) -> bool:
     if "~" in matcher.operator:
-        matches = Pattern(matcher.value).first_match("") is not None
+        matches = Regex(matcher.value).first_match("") is not None
     else:
         matches = not matcher.value
     return matches != matcher.operator.startswith("!")
@@ -117,7 +117,7 @@ def _operand(tokens: Tokens, operator: str) -> str:
     if "~" in operator:
         tokens.count("regular expressions")
         try:
-            Pattern(value)
+            Regex(value)
         except ValueError as error:
             raise tokens.error(f"invalid regular expression (RE2 syntax): {error}") from None
     return value

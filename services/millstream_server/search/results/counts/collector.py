@@ -2,7 +2,7 @@
 
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import GroupCollector
 from millstream_server.search.scan.counting.counter import (
@@ -30,7 +30,7 @@ class CountCollector(GroupCollector):
         self._interval_ms = counting.interval_ms
         self._origin_ms = counting.origin_ms
         self._groups_max = request.counts.groups_max
-        fields = [Field(name) for name in counting.fields]
+        fields = [LineField(name) for name in counting.fields]
         plan = plan_for(*counting.statistics)
         width = len(fields) + len(plan.inputs)
         limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)
@@ -38,7 +38,13 @@ class CountCollector(GroupCollector):
         self.needs_lines = width > 0
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Count a record that matches, under the timestamp to which a time range applies."""
         counter = self._counter

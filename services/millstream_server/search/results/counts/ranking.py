@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
-from millstream_server.search.statistics.partial import Partial, plan_for
+from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 
 #: The score of a series without numbers.
 NO_SCORE = -math.inf
@@ -45,7 +45,7 @@ class SeriesScorer:
         """Return the part of a partial that the score needs, merged with an earlier such part."""
         if self.is_count:
             return b""
-        part = Partial([self._plan.decode(partial).inputs[self._input]])
+        part = PartialStatistics([self._plan.decode(partial).inputs[self._input]])
         if earlier:
             part.merge(self._plan.decode(earlier))
         return part.encode()

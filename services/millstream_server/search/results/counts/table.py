@@ -2,10 +2,10 @@
 
 from collections.abc import Collection, Sequence
 
-from millstream_server.search.grouping.series import digests_in
+from millstream_server.search.language.series import digests_in
 from millstream_server.search.language.values import digest
 from millstream_server.search.results.counts.steps import Pace, Steps
-from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.partial import StatisticsPlan
 
 #: The start of a time bucket, and the result of ``series_of``.
 Key = tuple[int | None, str]
@@ -14,7 +14,7 @@ Key = tuple[int | None, str]
 class GroupTable:
     """The count and the partial statistics of each group."""
 
-    def __init__(self, field_count: int, plan: Plan) -> None:
+    def __init__(self, field_count: int, plan: StatisticsPlan) -> None:
         self._columns = [_Column() for _ in range(field_count)]
         self._plan = plan
         self.counts: dict[Key, int] = {}

@@ -3,13 +3,13 @@
 from functools import lru_cache
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import TOPIC, loki_nanos
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import filter_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
-from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, Processed
+from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS, ProcessedLine
 from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax.tree import Grouping
@@ -59,7 +59,13 @@ class _SampleCollector(LineCollector):
         self._failure = ""
 
     def add(
-        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+        self,
+        sort_ms: int,
+        time_ms: int,
+        offset: int,
+        epoch: int,
+        fields: Fields,
+        line: ParsedLine | None,
     ) -> None:
         """Add a record that matches to the windows that contain it."""
         _, _, _, raw, headers = fields
@@ -87,7 +93,7 @@ class _SampleCollector(LineCollector):
         response.samples.failure = self._failure
         write_series(response.samples, self._reducer, self._states.series)
 
-    def _value_of(self, processed: Processed, raw: bytes) -> float | None:
+    def _value_of(self, processed: ProcessedLine, raw: bytes) -> float | None:
         """Return None if a line lacks the unwrapped label, or if a filter after it drops it."""
         if self._measures_bytes:
             return len(processed.text.encode() if self._pipeline.changes_text else raw)
@@ -103,14 +109,14 @@ class _SampleCollector(LineCollector):
             processed.fail("SampleExtractionErr", details)
         return (value or 0.0) if all(accepts(processed) for accepts in self._filters) else None
 
-    def _labels_of(self, processed: Processed) -> Labels:
+    def _labels_of(self, processed: ProcessedLine) -> Labels:
         names = self._grouping.names
         if self._grouping.without:
             pairs = sorted(processed.labels().items())
             return tuple([pair for pair in pairs if pair[1] and pair[0] not in names])
         return tuple([(name, text) for name in names if (text := processed.get(name))])
 
-    def _fail(self, processed: Processed, offset: int) -> None:
+    def _fail(self, processed: ProcessedLine, offset: int) -> None:
         kind, details = (
             processed.get(name)[:_QUOTED_LENGTH_MAX] for name in (ERROR, ERROR_DETAILS)
         )

@@ -18,7 +18,7 @@ import numpy as np
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.sealing.columns.cells import Mask
 from millstream_server.sealing.columns.table import Integers
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
@@ -41,7 +41,7 @@ _LABELS_MAX = 4000
 
 # Every scan has all queries, so the small cache of searches would never have a hit.
 _compiled = lru_cache(maxsize=2048)(compiled)
-_field = lru_cache(maxsize=2048)(Field)
+_field = lru_cache(maxsize=2048)(LineField)
 
 
 #: For each group, the timestamps and offsets of some lines, including the first and the newest.
@@ -186,7 +186,7 @@ class QueryCount:
                 partial=b"" if partial is None else partial.encode(),
             )
 
-    def _line(self, rows: ColumnBlock, row: int, fields: Fields) -> Line:
+    def _line(self, rows: ColumnBlock, row: int, fields: Fields) -> ParsedLine:
         line = rows.line(row, fields)
         if line.is_too_deep:
             self._warn(

@@ -20,7 +20,7 @@ from millstream_server.search.scan.counting.counter import (
     bucket_start_ms,
 )
 from millstream_server.search.statistics.columns import partials_of
-from millstream_server.search.statistics.partial import Partial, plan_for
+from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 
 
 def count_rows(
@@ -141,7 +141,9 @@ class GroupedRows:
             counts.partials = self._partials
         return counts
 
-    def _partials(self, is_wanted: Callable[[Group], bool]) -> Iterable[tuple[Group, Partial]]:
+    def _partials(
+        self, is_wanted: Callable[[Group], bool]
+    ) -> Iterable[tuple[Group, PartialStatistics]]:
         rows = self.rows
         indexes = self.group_indexes
         groups = self.groups

@@ -11,10 +11,10 @@ from itertools import product
 from math import inf, prod
 from typing import NamedTuple
 
-from millstream_server.logs.line.fields import Field, Line
-from millstream_server.search.grouping.series import series_of
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.groups import labels_of
-from millstream_server.search.statistics.partial import Partial, Plan
+from millstream_server.search.language.series import series_of
+from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 
 _ADDITION_BYTES = 70
 
@@ -26,7 +26,9 @@ class GroupCounts(Counter[Group]):
     """The number of lines in each group."""
 
     #: Computes the statistics of the groups that pass a test. A group may occur more than once.
-    partials: Callable[[Callable[[Group], bool]], Iterable[tuple[Group, Partial]]] | None = None
+    partials: (
+        Callable[[Callable[[Group], bool]], Iterable[tuple[Group, PartialStatistics]]] | None
+    ) = None
 
 
 class FineBorders(NamedTuple):
@@ -55,7 +57,11 @@ class GroupCounter:
     """The count and the statistics of each group. The spellings of a value are still separate."""
 
     def __init__(
-        self, fields: Sequence[Field], plan: Plan, limits: LineLimits, series: Collection[str] = ()
+        self,
+        fields: Sequence[LineField],
+        plan: StatisticsPlan,
+        limits: LineLimits,
+        series: Collection[str] = (),
     ) -> None:
         """If there are any ``series``, the groups of other series only add to ``excluded``."""
         self._fields = fields
@@ -63,7 +69,7 @@ class GroupCounter:
         self._limits = limits
         self._series = frozenset(series)
         self.counts: Counter[Group] = Counter()
-        self.partials: dict[Group, Partial] = {}
+        self.partials: dict[Group, PartialStatistics] = {}
         #: An estimate of the memory of ``partials``.
         self.partial_bytes = 0
         #: As in ``ScannedCounts``.
@@ -74,7 +80,11 @@ class GroupCounter:
         self.rejection = ""
 
     def add_line(
-        self, bucket_ms: int | None, offset: int, line: Line, last_labels: tuple[str, ...] = ()
+        self,
+        bucket_ms: int | None,
+        offset: int,
+        line: ParsedLine,
+        last_labels: tuple[str, ...] = (),
     ) -> list[Group]:
         """Count a line, and return its groups. ``last_labels`` follow the labels of the fields."""
         groups_max, additions_max = self._limits

@@ -7,7 +7,7 @@ from millstream_server.sealing.columns.cells import Mask
 from millstream_server.sealing.columns.table import FieldTable
 from millstream_server.search.scan.column_block import ColumnBlock, Positions
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.sealed.rows import GroupRows
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.source import Selection

@@ -17,16 +17,16 @@ from millstream_server.sealing.rows.buffers import (
     numbers_of,
     strings_of,
 )
-from millstream_server.search.scan.needles import CASE_BIT, Prefilter
+from millstream_server.search.scan.prefilter.literals import CASE_BIT, Prefilter
 from millstream_server.search.scan.sealed.read_ahead import HIT_NUMBERS
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from millstream_server.search.scan.source import Candidate
 
-# Each search for needles passes over its data several times, so that data should fit in the cache.
+# The prefilter passes over its data several times, so that data should fit in the cache.
 _SLICE_BYTES = 1024 * 1024
 # A scan may stop at any row, so rows are decoded in lists of this many.
 _DECODED_TOGETHER = 256
-# Parsing a line takes as long as searching about this many lines for needles.
+# Parsing a line takes as long as searching about this many lines for literals.
 _ROWS_PER_PARSE = 100
 
 
@@ -86,7 +86,7 @@ class GroupRows:
         for start in range(0, group.row_count, step)[::direction]:
             rows: Numbers = start + wanted[start : start + step].nonzero()[0]
             if prefilter and len(rows) and len(rows) * _ROWS_PER_PARSE > rows[-1] - rows[0]:
-                found = self._with_needles(prefilter, rows[0], rows[-1] + 1)
+                found = self._with_literals(prefilter, rows[0], rows[-1] + 1)
                 rows = rows if found is None else found[wanted[found]]
             for at in range(0, len(rows), _DECODED_TOGETHER):
                 yield from self._decoded(rows[::direction][at : at + _DECODED_TOGETHER])
@@ -116,29 +116,29 @@ class GroupRows:
             headers_of(columns[schema.HEADERS]) if group.has_headers else None,
         )
 
-    def _with_needles(self, prefilter: Prefilter, start: int, end: int) -> Numbers | None:
-        """Return the rows of a range in which a needle begins, or None if any row may match."""
+    def _with_literals(self, prefilter: Prefilter, start: int, end: int) -> Numbers | None:
+        """Return the rows of a range in which a literal begins, or None if any row may match."""
         keys, values, headers = self._contents
         parts = [(part.data, part.bounds[start : end + 1]) for part in (values, keys) if part]
         if headers:
             items = headers.bounds[start : end + 1]
             parts += [(part.data, part.bounds[items]) for part in (headers.names, headers.values)]
         pieces = [data[bounds[0] : bounds[-1]] for data, bounds in parts]
-        # The prefilter may choose other needles in each call, so it must see all parts at once.
+        # The prefilter may choose other literals in each call, so it must see all parts at once.
         joined = b"".join(pieces) if pieces[1:] else pieces[0].cast("B")
         caseless = None
-        if not self._segment.may_have_disguises(self.number):
+        if not self._segment.may_have_escapes(self.number):
             caseless = (np.frombuffer(joined, np.uint8) | CASE_BIT).data
         found = prefilter.positions_in(joined, caseless)
         if found is None:
             return None
         positions = np.array(found, np.int64)
-        has_needle = np.zeros(end - start, bool)
+        has_literal = np.zeros(end - start, bool)
         for (_, bounds), piece in zip(parts, pieces, strict=True) if found else ():
             inside = positions[within(positions, range(len(piece)))] + bounds[0]
-            has_needle[bounds.searchsorted(inside, "right") - 1] = True
+            has_literal[bounds.searchsorted(inside, "right") - 1] = True
             positions -= len(piece)
-        return start + has_needle.nonzero()[0]
+        return start + has_literal.nonzero()[0]
 
     def _decoded(self, rows: Numbers) -> Iterator[Candidate]:
         keys, values, headers = self._contents

@@ -11,8 +11,12 @@ from msgspec import msgpack
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.format.cached import CachedFile, CachedRanges, NotCachedError
-from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader, Undecodable
-from millstream_server.sealing.parquet.reader import ReadCache, Recent, SealedFile
+from millstream_server.sealing.format.manifest import (
+    CorruptFileError,
+    RangeReader,
+    UndecodableBatch,
+)
+from millstream_server.sealing.parquet.reader import LruCache, ReadCache, SealedFile
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
     filter_of,
@@ -22,7 +26,7 @@ from millstream_server.search.scan.messages import (
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
 from millstream_server.search.scan.sealed.segment import SearchedSegment
-from millstream_server.search.scan.sealed.source import SealedSource
+from millstream_server.search.scan.sealed.source import SealedRecordSource
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.model.errors import NewerFormatError
 
@@ -38,7 +42,7 @@ class SealedScanner:
     def __init__(self, files: Files) -> None:
         self._files = files
         self._cache = ReadCache(row_bytes=_ROW_CACHE_BYTES)
-        self._summaries: Recent[Any] = Recent(_SUMMARY_CACHE_BYTES)
+        self._summaries: LruCache[Any] = LruCache(_SUMMARY_CACHE_BYTES)
 
     def scan(self, task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
         """Scan a chunk. Raises UnreadableError and OSError."""
@@ -91,7 +95,7 @@ def _scan_segment(
     segment: SearchedSegment, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
 ) -> pb.SearchSpanResponse:
     offsets = range(request.start_offset, request.end_offset)
-    source = SealedSource(segment, offsets, unreturned_times(request))
+    source = SealedRecordSource(segment, offsets, unreturned_times(request))
     if not source.block_count:
         return _no_rows(request)
     try:
@@ -107,7 +111,7 @@ def _scan_segment(
 
 def _divided(
     segment: SearchedSegment,
-    source: SealedSource,
+    source: SealedRecordSource,
     request: pb.SearchSpanRequest,
     borders: Sequence[int],
 ) -> pb.SearchSpanResponse:
@@ -135,7 +139,9 @@ def _no_rows(request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
 
 
 def _report(
-    batches: Sequence[Undecodable], request: pb.SearchSpanRequest, response: pb.SearchSpanResponse
+    batches: Sequence[UndecodableBatch],
+    request: pb.SearchSpanRequest,
+    response: pb.SearchSpanResponse,
 ) -> None:
     """Report an undecodable batch in the scanned part of the chunk, since it may have had hits."""
     for batch in batches:

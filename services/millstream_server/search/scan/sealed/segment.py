@@ -18,12 +18,12 @@ from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.cells import Mask
 from millstream_server.sealing.columns.nanos import with_pushed_nanos
 from millstream_server.sealing.columns.origins import (
-    Origins,
+    RowOrigins,
     label_fields,
     line_fields,
     with_labels,
 )
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS, Column
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
@@ -39,14 +39,14 @@ from millstream_server.sealing.parquet.derived import (
     field_columns,
     read_summaries,
 )
-from millstream_server.sealing.parquet.reader import Recent, SealedFile
+from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import Numbers, numbers_of
 from millstream_server.sealing.rows.lines import header_lists
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.compiled import compiled
-from millstream_server.search.scan.index_lookup import lookup_for
 from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.prefilter.index_lookup import lookup_for
 from millstream_server.search.scan.sealed.read_ahead import ReadAhead
 from millstream_server.search.scan.source import UnreadableError
 
@@ -64,7 +64,9 @@ class SearchedSegment:
     """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
     an archived segment NotCachedError."""
 
-    def __init__(self, file: SealedFile, index: RangeReader | None, summaries: Recent[Any]) -> None:
+    def __init__(
+        self, file: SealedFile, index: RangeReader | None, summaries: LruCache[Any]
+    ) -> None:
         self._file = file
         self._summaries = summaries
         self.groups = file.groups
@@ -115,7 +117,7 @@ class SearchedSegment:
         arrays = self.read(groups, stored_names(columns))
         return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
 
-    def columns_for(self, names: Collection[str]) -> list[Column]:
+    def columns_for(self, names: Collection[str]) -> list[FieldColumn]:
         """Return the columns that the file has for some fields."""
         return [column for column in self._columns if column.field in names] if names else []
 
@@ -136,9 +138,9 @@ class SearchedSegment:
             self.index_error = str(error)
             return groups
 
-    def may_have_disguises(self, group: int) -> bool:
+    def may_have_escapes(self, group: int) -> bool:
         """False if the index shows that a row group spells all its texts literally."""
-        return self._index is None or self._index.has_disguises(group)
+        return self._index is None or self._index.has_escapes(group)
 
     def count_summaries(self, names: Collection[str] = ()) -> CountSummaries | None:
         """Return the stored counts of all row groups, if they are usable. Their table also gets
@@ -150,7 +152,7 @@ class SearchedSegment:
         table = counts.table
         counts = copy(counts)
         if not any(group.has_headers for group in self.groups):
-            counts.table = with_labels(table, labels, Origins.of(table.row_count, None).cells)
+            counts.table = with_labels(table, labels, RowOrigins.of(table.row_count, None).cells)
         elif streams := self.stream_summaries():
             cells = partial(streams.shared_cells, counts.row_groups)
             counts.table = with_labels(table, labels, cells)
@@ -186,12 +188,12 @@ class SearchedSegment:
         a broker can receive pushed lines."""
         return self._index is not None and STREAM_SUMMARIES in self._index.section_versions
 
-    def _origins(self, groups: Sequence[int]) -> Origins:
+    def _origins(self, groups: Sequence[int]) -> RowOrigins:
         stored = [self.groups[group] for group in groups]
         streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
         if streams and (origins := streams.origins(groups)):
             return origins
-        return Origins.of(sum(group.row_count for group in stored), self._headers(groups))
+        return RowOrigins.of(sum(group.row_count for group in stored), self._headers(groups))
 
     def _headers(self, groups: Sequence[int]) -> list[Headers] | None:
         if not any(self.groups[group].has_headers for group in groups):
@@ -199,7 +201,7 @@ class SearchedSegment:
         return header_lists(self.read(groups, (schema.HEADERS,)))
 
     @cached_property
-    def _columns(self) -> list[Column]:
+    def _columns(self) -> list[FieldColumn]:
         try:
             return field_columns(self._file) or []
         except CorruptFileError as error:

@@ -34,7 +34,7 @@ _LISTED_GROUPS_PER_STEP = 64
 _PARSED_PER_STEP = 1024
 
 
-class SealedSource:
+class SealedRecordSource:
     """A ``RecordSource`` whose blocks are the row groups that overlap a chunk and a time range. A
     block also covers the offsets up to the next block. There may be no blocks."""
 

@@ -13,8 +13,8 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import start_subtask
-from millstream_server.search.context import SearchContext
-from millstream_server.search.leaders import Leaders
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.gather.leaders import Leaders
 from millstream_server.search.standing.reading.partitions import ReadFailure, StandingPartition
 from millstream_server.search.standing.reading.progress import StandingProgress
 from millstream_server.search.standing.reading.scan_queue import ScanQueue

@@ -13,7 +13,7 @@ from millstream_server.search.standing.reading.partitions import (
     ReadFailure,
     StandingPartition,
 )
-from millstream_server.search.standing.windows.model import Gap
+from millstream_server.search.standing.windows.model import WindowGap
 
 
 class StandingChunk(Struct, eq=False):
@@ -102,20 +102,20 @@ class Coverage:
             for partition in self.partitions
         )
 
-    def gaps(self, start_ms: int, end_ms: int) -> Iterator[Gap]:
+    def gaps(self, start_ms: int, end_ms: int) -> Iterator[WindowGap]:
         """Yield the reasons why a window may lack lines."""
         for partition, cursor in self.cursors.items():
             if cursor.covered_ms >= end_ms:
                 continue
             if partition.failure is None and partition.visible_ms < end_ms <= partition.polled_ms:
-                yield Gap("transaction", transaction_message(partition))
+                yield WindowGap("transaction", transaction_message(partition))
             else:
                 yield _unread(partition, partition.failure, is_new=cursor.offset is not None)
         for chunk in self.pending:
             if chunk.concerns(start_ms, end_ms):
                 yield _unread(chunk.partition, chunk.failure, is_new=chunk.is_new)
         if self._loss is not None and self._loss[0] < end_ms and self._loss[1] >= start_ms:
-            yield Gap("lost", self._loss[2])
+            yield WindowGap("lost", self._loss[2])
 
 
 def transaction_message(partition: StandingPartition) -> str:
@@ -126,9 +126,11 @@ def transaction_message(partition: StandingPartition) -> str:
     )
 
 
-def _unread(partition: StandingPartition, failure: ReadFailure | None, *, is_new: bool) -> Gap:
+def _unread(
+    partition: StandingPartition, failure: ReadFailure | None, *, is_new: bool
+) -> WindowGap:
     if failure is not None:
-        return Gap("unavailable", f"{partition.name} cannot be read: {failure.message}")
+        return WindowGap("unavailable", f"{partition.name} cannot be read: {failure.message}")
     if is_new:
-        return Gap("behind", f"the newest lines of {partition.name} have not been read yet")
-    return Gap("loading", f"the stored lines of {partition.name} are still being read")
+        return WindowGap("behind", f"the newest lines of {partition.name} have not been read yet")
+    return WindowGap("loading", f"the stored lines of {partition.name} are still being read")

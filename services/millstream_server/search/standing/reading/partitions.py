@@ -1,7 +1,7 @@
 """The latest report of a partition's leader. No I/O."""
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.search.position import PartitionRange
+from millstream_server.search.gather.position import PartitionRange
 
 #: Earlier than the end of any window.
 NEVER_MS = -(1 << 62)

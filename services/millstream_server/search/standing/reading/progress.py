@@ -13,12 +13,12 @@ from millstream_server.search.standing.reading.coverage import transaction_messa
 from millstream_server.search.standing.reading.partitions import NEVER_MS, StandingPartition
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.reading.scans import SharedScan, next_scans
-from millstream_server.search.standing.reading.series import Series
+from millstream_server.search.standing.reading.series import StandingSeries
 from millstream_server.search.standing.reading.topics import (
     TopicSelection,
     retention_warnings,
 )
-from millstream_server.search.standing.windows.model import Gap, StandingQuery
+from millstream_server.search.standing.windows.model import StandingQuery, WindowGap
 
 QUERY_BYTES_MAX = 64 << 20
 TOTAL_BYTES_MAX = 192 << 20
@@ -31,7 +31,7 @@ class StandingProgress:
 
     def __init__(self, log_topics: LogTopics, *, is_live: bool) -> None:
         self.is_live = is_live
-        self.series: dict[str, Series] = {}
+        self.series: dict[str, StandingSeries] = {}
         self.partitions: dict[tuple[bytes, int], StandingPartition] = {}
         #: The time of the current round.
         self.round_ms = NEVER_MS
@@ -42,12 +42,12 @@ class StandingProgress:
         self._selected: dict[str, Image] = {}
         self._has_removals = False
 
-    def put(self, name: str, query: StandingQuery, access: Access) -> Series:
+    def put(self, name: str, query: StandingQuery, access: Access) -> StandingSeries:
         """Add or replace a query. An equal query keeps its results."""
         series = self.series.get(name)
         if series is None or series.query != query:
             self.remove(name)
-            series = self.series[name] = Series(query, access)
+            series = self.series[name] = StandingSeries(query, access)
         series.access = access
         return series
 
@@ -83,7 +83,7 @@ class StandingProgress:
                 self._select(series, selection)
             except (ServiceError, ValueError) as error:  # Another version has accepted the query.
                 series.reset()
-                series.problems = [Gap("invalid", str(error))]
+                series.problems = [WindowGap("invalid", str(error))]
         used = {partition for reader in self._readers() for partition in reader.coverage.cursors}
         self.partitions = {key: each for key, each in self.partitions.items() if each in used}
         self._has_removals = False
@@ -136,7 +136,7 @@ class StandingProgress:
         self.series[name].reset()
         self._selected.pop(name, None)
 
-    def _select(self, series: Series, selection: TopicSelection) -> None:
+    def _select(self, series: StandingSeries, selection: TopicSelection) -> None:
         topics, gaps = selection.select(series.query.topics, series.access)
         partitions = [
             self._partition(topic, number)

@@ -7,7 +7,7 @@ from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.patterns.novelty import pattern_id
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.search.diagnosis import FieldDiagnosis
+from millstream_server.search.gather.diagnosis import FieldDiagnosis
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.values import digest
 from millstream_server.search.standing.reading.coverage import Coverage
@@ -16,7 +16,7 @@ from millstream_server.search.standing.windows.buckets import TimeBuckets
 from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import Key, StandingQuery
 from millstream_server.search.standing.windows.tallies import GroupTally, packed
-from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 
 _WARNINGS_MAX = 8
@@ -29,7 +29,7 @@ class QueryReader:
         """Raises ValueError if the query or its statistic is invalid."""
         self._query = query
         statistics = [query.statistic] if query.statistic else []
-        self._plan = Plan(statistics) if statistics else None
+        self._plan = StatisticsPlan(statistics) if statistics else None
         self._grid = BucketGrid(query)
         counting = SearchCounting(fields=query.fields, statistics=statistics)
         self.diagnosis = FieldDiagnosis(parse_query(query.query), counting)

@@ -7,22 +7,22 @@ from millstream_server.runtime.rpc.access import Access
 from millstream_server.search.standing.reading.reader import QueryReader
 from millstream_server.search.standing.windows.grid import BucketGrid
 from millstream_server.search.standing.windows.model import (
-    Gap,
     Key,
     LineRef,
+    QueryWindow,
     StandingQuery,
-    Window,
+    WindowGap,
 )
 
-_NOT_STARTED = Gap("loading", "the lines of this period have not been read")
-_CUT = Gap(
+_NOT_STARTED = WindowGap("loading", "the lines of this period have not been read")
+_CUT = WindowGap(
     "cut",
     "there are too many groups, so the smallest were dropped; group by a field with fewer values, "
     "or narrow the query",
 )
 
 
-class Series:
+class StandingSeries:
     """The results so far. A window that has not changed returns the same ``groups`` object."""
 
     def __init__(self, query: StandingQuery, access: Access) -> None:
@@ -32,7 +32,7 @@ class Series:
         #: None before the first round, and if the query is invalid.
         self.reader: QueryReader | None = None
         #: The gaps of every window, such as a missing topic.
-        self.problems: Sequence[Gap] = (_NOT_STARTED,)
+        self.problems: Sequence[WindowGap] = (_NOT_STARTED,)
         self.topic_warnings: list[str] = []
         self.permission_warnings: list[str] = []
 
@@ -57,11 +57,11 @@ class Series:
             return False
         return not self.reader.is_about_lines(warning)
 
-    def window(self, end_ms: int) -> Window:
+    def window(self, end_ms: int) -> QueryWindow:
         """Return the window that ends at a multiple of the query's step."""
         return self._between(self.grid.window_start_ms(end_ms), end_ms)
 
-    def lookback(self, end_ms: int) -> Window:
+    def lookback(self, end_ms: int) -> QueryWindow:
         """Like ``window``, with the length ``lookback_ms``."""
         return self._between(self.grid.lookback_start_ms(end_ms), end_ms)
 
@@ -71,7 +71,7 @@ class Series:
         gaps = self.problems if self.reader is None else self.reader.coverage.gaps(start_ms, end_ms)
         return any(gap.kind == "loading" for gap in gaps)
 
-    def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
+    def newest_lines(self, window: QueryWindow, key: Key) -> list[LineRef]:
         """Return the newest few lines of a group, the newest first."""
         reader = self.reader
         if reader is None:
@@ -89,14 +89,14 @@ class Series:
         self.reader = None
         self.problems = (_NOT_STARTED,)
 
-    def _between(self, start_ms: int, end_ms: int) -> Window:
+    def _between(self, start_ms: int, end_ms: int) -> QueryWindow:
         reader = self.reader
         if reader is None:
-            return Window(start_ms, end_ms, {}, tuple(self.problems))
+            return QueryWindow(start_ms, end_ms, {}, tuple(self.problems))
         if end_ms < reader.buckets.tiers[-1].start_ms:
-            return Window(start_ms, end_ms, {}, (_NOT_STARTED,))
+            return QueryWindow(start_ms, end_ms, {}, (_NOT_STARTED,))
         groups, is_cut = reader.buckets.groups(start_ms, end_ms)
-        gaps: dict[str, Gap] = {}
+        gaps: dict[str, WindowGap] = {}
         for gap in chain(self.problems, reader.coverage.gaps(start_ms, end_ms), [_CUT] * is_cut):
             gaps.setdefault(gap.kind, gap)
-        return Window(start_ms, end_ms, groups, tuple(gaps.values()))
+        return QueryWindow(start_ms, end_ms, groups, tuple(gaps.values()))

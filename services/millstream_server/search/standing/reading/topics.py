@@ -6,8 +6,8 @@ from functools import cache
 from millstream_metadata.image import Image, TopicState
 from millstream_server.runtime.rpc.access import TOPIC, Access
 from millstream_server.runtime.text.log_topics import LogTopics
-from millstream_server.search.scope import Scope, names_topic
-from millstream_server.search.standing.windows.model import Gap
+from millstream_server.search.gather.scope import Scope, names_topic
+from millstream_server.search.standing.windows.model import WindowGap
 
 #: How a warning names the user with whose permissions a query reads.
 RULE_OWNER = "the rule's owner"
@@ -21,7 +21,9 @@ class TopicSelection:
         self._log_topics = log_topics
         self._matching = cache(lambda entry: Scope([entry], log_topics).topics(image))
 
-    def select(self, entries: Sequence[str], access: Access) -> tuple[list[TopicState], list[Gap]]:
+    def select(
+        self, entries: Sequence[str], access: Access
+    ) -> tuple[list[TopicState], list[WindowGap]]:
         """Return the readable topics, and a gap for each entry that selects none. A gap does not
         reveal whether a forbidden topic exists. Raises ServiceError if a pattern is invalid."""
         topics: dict[str, TopicState] = {}
@@ -32,11 +34,11 @@ class TopicSelection:
                 topics.update((topic.name, topic) for topic in found)
                 if not found:
                     readable = " that the owner may read" if access.enforced else ""
-                    gaps.append(Gap("no_topic", f"no topic{readable} matches {entry!r}"))
+                    gaps.append(WindowGap("no_topic", f"no topic{readable} matches {entry!r}"))
             elif not access.permits(TOPIC, entry):
-                gaps.append(Gap("denied", f"the owner may not read the topic {entry!r}"))
+                gaps.append(WindowGap("denied", f"the owner may not read the topic {entry!r}"))
             elif (topic := self._image.topic(entry)) is None:
-                gaps.append(Gap("no_topic", f"there is no topic {entry!r}"))
+                gaps.append(WindowGap("no_topic", f"there is no topic {entry!r}"))
             else:
                 topics[entry] = topic
         return list(topics.values()), gaps

@@ -8,14 +8,14 @@ from bisect import bisect_left, insort
 from collections.abc import Iterator, Mapping, Sequence
 
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
-from millstream_server.search.standing.windows.model import SAMPLES_MAX, Group, Key
+from millstream_server.search.standing.windows.model import SAMPLES_MAX, Key, WindowGroup
 from millstream_server.search.standing.windows.tallies import (
     GroupTally,
     PeriodTallies,
     SampledLine,
     unpacked,
 )
-from millstream_server.search.statistics.partial import Partial, Plan
+from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 
 _FAN_OUT = 4
 _LEVELS = 10
@@ -27,7 +27,7 @@ _GROUP_BYTES = 150
 class TimeBuckets:
     """The tallies of the buckets that have lines."""
 
-    def __init__(self, unit_ms: int, tiers: Sequence[Tier], plan: Plan | None) -> None:
+    def __init__(self, unit_ms: int, tiers: Sequence[Tier], plan: StatisticsPlan | None) -> None:
         self.tiers = tiers
         self._plan = plan
         self._widths_ms = [unit_ms * _FAN_OUT**level for level in range(_LEVELS)]
@@ -36,7 +36,7 @@ class TimeBuckets:
         self._tallies_bytes = 0
         # The sums by their width and start, and the groups of windows by their start and end.
         self._sums: dict[tuple[int, int], PeriodTallies] = {}
-        self._windows: dict[tuple[int, int], tuple[dict[Key, Group], bool]] = {}
+        self._windows: dict[tuple[int, int], tuple[dict[Key, WindowGroup], bool]] = {}
         self._cached_groups = 0
         # The buckets that have changed since the caches were last used.
         self._changed: set[int] = set()
@@ -76,7 +76,7 @@ class TimeBuckets:
                     self._tallies_bytes += bucket.size_bytes
                     self._drop_sums(start_ms)
 
-    def groups(self, start_ms: int, end_ms: int) -> tuple[Mapping[Key, Group], bool]:
+    def groups(self, start_ms: int, end_ms: int) -> tuple[Mapping[Key, WindowGroup], bool]:
         """Return the groups of a window, and whether some were dropped."""
         self._invalidate()
         window = self._windows.get((start_ms, end_ms))
@@ -98,20 +98,20 @@ class TimeBuckets:
         samples = sorted((sample for tally in tallies for sample in tally.newest), reverse=True)
         return list(map(unpacked, samples[:SAMPLES_MAX]))
 
-    def partials(self) -> Iterator[Partial]:
+    def partials(self) -> Iterator[PartialStatistics]:
         """Yield partial statistics that together cover the lines of all windows."""
         self._invalidate()
         end_ms = max(self._starts_ms, default=0) + self._widths_ms[0]
         for part in self._parts(self.tiers[1].start_ms, end_ms):
             yield from (each.partial for each in part.groups.values() if each.partial is not None)
 
-    def _group(self, tally: GroupTally) -> Group:
+    def _group(self, tally: GroupTally) -> WindowGroup:
         value: float | None = tally.count
         if self._plan is not None and tally.partial is not None:
             [result] = self._plan.results(tally.partial)
             value = result.value if result.HasField("value") else None
         last_ms = unpacked(tally.newest[-1]).time_ms
-        return Group(tally.labels, tally.count, value, tally.first_ms, last_ms)
+        return WindowGroup(tally.labels, tally.count, value, tally.first_ms, last_ms)
 
     def _parts(self, start_ms: int, end_ms: int, levels: int = _LEVELS) -> Iterator[PeriodTallies]:
         """Yield the fewest buckets and sums of the lowest levels that cover a period."""

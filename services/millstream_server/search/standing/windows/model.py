@@ -51,7 +51,7 @@ class LineRef(NamedTuple):
     offset: int
 
 
-class Group(Struct, frozen=True, gc=False):
+class WindowGroup(Struct, frozen=True, gc=False):
     """The lines of a window that have the same labels."""
 
     labels: tuple[str, ...]
@@ -62,21 +62,21 @@ class Group(Struct, frozen=True, gc=False):
     last_ms: int
 
 
-class Gap(NamedTuple):
+class WindowGap(NamedTuple):
     """A reason why a window may lack lines."""
 
     kind: GapKind
     message: str
 
 
-class Window(Struct, frozen=True):
+class QueryWindow(Struct, frozen=True):
     """The groups that have lines from ``start_ms`` to just before ``end_ms``."""
 
     start_ms: int
     end_ms: int
-    groups: Mapping[Key, Group]
+    groups: Mapping[Key, WindowGroup]
     #: At most one gap of each kind.
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[WindowGap, ...] = ()
 
     @property
     def is_complete(self) -> bool:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from millstream_server.search.standing.windows.model import SAMPLES_MAX, Key
-from millstream_server.search.statistics.partial import Partial, Plan
+from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 
 GROUPS_MAX = 5000
 # The memory of a tally and its samples, and of a label without its text.
@@ -44,7 +44,7 @@ class GroupTally(Struct, gc=False):
     first_ms: int
     #: The newest lines as packed samples, the newest last.
     newest: list[int]
-    partial: Partial | None
+    partial: PartialStatistics | None
 
     @property
     def size_bytes(self) -> int:
@@ -91,7 +91,9 @@ class PeriodTallies:
         self.size_bytes = sum(tally.size_bytes for tally in self.groups.values())
 
     @classmethod
-    def merged(cls, periods: Sequence["PeriodTallies"], plan: Plan | None) -> "PeriodTallies":
+    def merged(
+        cls, periods: Sequence["PeriodTallies"], plan: StatisticsPlan | None
+    ) -> "PeriodTallies":
         """Return the sum of some periods. It shares their objects, so it is valid only until one
         of them changes."""
         if len(periods) == 1:
@@ -112,7 +114,7 @@ class PeriodTallies:
         self.is_cut = True
 
 
-def _sum_of(tallies: list[GroupTally], plan: Plan | None) -> GroupTally:
+def _sum_of(tallies: list[GroupTally], plan: StatisticsPlan | None) -> GroupTally:
     first = tallies[0]
     if len(tallies) == 1:
         return first

@@ -2,10 +2,10 @@
 
 import pytest
 
-from millstream_server.search.standing.windows.model import Gap
+from millstream_server.search.standing.windows.model import WindowGap
 from tests.fakes.alert_world import World
 
-DOWN = (Gap("unavailable", "logs.a-0 cannot be read"),)
+DOWN = (WindowGap("unavailable", "logs.a-0 cannot be read"),)
 
 
 def statuses(sent):

@@ -9,7 +9,12 @@ import pytest
 from millstream_server.archive.cache.block_cache import BlockCache
 from millstream_server.archive.cache.folder import CacheFolder
 from millstream_server.archive.store.errors import MissingObjectError, StoreError
-from millstream_server.sealing.format.cached import CachedFile, Missing, NotCachedError, RemoteFile
+from millstream_server.sealing.format.cached import (
+    CachedFile,
+    MissingRanges,
+    NotCachedError,
+    RemoteFile,
+)
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.memory_store import MemoryStore
 
@@ -99,7 +104,7 @@ async def test_a_scan_evicts_neither_indexes_nor_the_ranges_of_a_running_job(wor
     await world.job(INDEX, (0, 128 * KIB))
     await world.job(ROWS, (0, 10))
     with world.cache.lease(world.store) as lease:
-        await lease.load([Missing(ROWS, ((100 * KIB, 10),), is_index=False)])
+        await lease.load([MissingRanges(ROWS, ((100 * KIB, 10),), is_index=False)])
         cached = CachedFile(world.files, lease.view(ROWS))
         await world.scan()
         assert cached.read(0, 10) + cached.read(100 * KIB, 1) == DATA[:10] + DATA[100 * KIB :][:1]
@@ -149,7 +154,9 @@ async def test_forgetting_an_object_includes_its_pending_downloads(world):
     await world.job(ROWS, (0, 10))
     hold = world.store.hold("get")
     with world.cache.lease(world.store) as lease:
-        load = asyncio.create_task(lease.load([Missing(ROWS, ((99 * KIB, 1),), is_index=False)]))
+        load = asyncio.create_task(
+            lease.load([MissingRanges(ROWS, ((99 * KIB, 1),), is_index=False)])
+        )
         await hold.reached.wait()
         world.cache.forget(ROWS.key)
         hold.release()

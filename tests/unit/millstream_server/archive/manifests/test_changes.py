@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from millstream_server.archive.loader import ManifestLoader
-from millstream_server.archive.manifests.changes import Limits
+from millstream_server.archive.manifests.changes import ManifestLimits
+from millstream_server.archive.manifests.loader import ManifestLoader
 from tests.fakes.manifests import FOLDER, ManifestWriter
 from tests.fakes.memory_store import MemoryStore
 
@@ -43,7 +43,7 @@ async def names_in(loader, pages):
 @pytest.mark.parametrize("seed", range(12))
 async def test_every_object_is_either_listed_or_superseded_once(seed):
     random, store = Random(seed), MemoryStore()
-    limits = Limits(random.randint(1, 8), random.randint(1, 8))
+    limits = ManifestLimits(random.randint(1, 8), random.randint(1, 8))
     writer, loader = ManifestWriter(store, limits=limits), ManifestLoader(store)
     listed, written, garbage = [], [], []
     for sequence in range(60):
@@ -73,7 +73,7 @@ async def test_a_gap_or_a_partial_replacement_is_rejected(offsets):
 
 @pytest.mark.parametrize("position", range(4))
 async def test_adding_a_segment_twice_cannot_turn_its_objects_into_garbage(position):
-    writer = ManifestWriter(MemoryStore(), limits=Limits(1, 2))
+    writer = ManifestWriter(MemoryStore(), limits=ManifestLimits(1, 2))
     segments = [writer.entry(base, base + 1) for base in range(4)]
     await writer.commit(*segments)
     with pytest.raises(ValueError, match="its own objects"):
@@ -89,7 +89,7 @@ async def test_a_start_beyond_the_end_moves_the_empty_manifest():
 
 async def test_appends_fill_pages_and_a_large_drop_keeps_the_head_small():
     store = MemoryStore()
-    writer = ManifestWriter(store, limits=Limits(8, 100))
+    writer = ManifestWriter(store, limits=ManifestLimits(8, 100))
     for sequence in range(1000):
         await writer.commit(writer.entry(sequence, sequence + 1), forgotten=frozenset([sequence]))
     assert len(writer.head.pages) == 10

@@ -9,15 +9,15 @@ from msgspec.structs import replace
 from millstream_server.archive.manifests.format import (
     ArchivedSegment,
     CorruptManifestError,
-    Head,
+    ManifestHead,
+    ManifestPage,
     ObjectRef,
-    Page,
     PageRef,
     SupersededObjects,
     decode_head,
     encode,
 )
-from millstream_server.archive.manifests.names import Stem, cluster_folder
+from millstream_server.archive.manifests.names import ObjectStem, cluster_folder
 from millstream_server.storage.model.errors import NewerFormatError
 from tests.fakes.manifests import FOLDER, ManifestWriter
 from tests.fakes.memory_store import MemoryStore
@@ -37,7 +37,14 @@ def decode_with(head, **fields):
 
 def test_the_manual_describes_every_field():
     described = re.findall(r"`(\w+)`", (ROOT / "docs/logs/archive-format.md").read_text())
-    for kind in (Head, Page, PageRef, ArchivedSegment, SupersededObjects, ObjectRef):
+    for kind in (
+        ManifestHead,
+        ManifestPage,
+        PageRef,
+        ArchivedSegment,
+        SupersededObjects,
+        ObjectRef,
+    ):
         assert set(kind.__struct_fields__) <= set(described)
 
 
@@ -65,8 +72,8 @@ async def test_a_pointer_has_the_last_epoch_and_only_certain_bounds(writer):
 async def test_a_key_shows_the_commit_that_its_object_was_written_for(writer):
     writer.epoch = 7
     revision = await writer.append(10)
-    assert {Stem.parse(FOLDER.key(name))[:2] for name in revision.objects} == {(2, 7)}
-    assert Stem.parse(FOLDER.key("notes.txt")) is None
+    assert {ObjectStem.parse(FOLDER.key(name))[:2] for name in revision.objects} == {(2, 7)}
+    assert ObjectStem.parse(FOLDER.key("notes.txt")) is None
 
 
 def test_any_cluster_id_is_one_plain_folder():

@@ -10,7 +10,7 @@ import pytest
 import trustme
 
 from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.interface import FilePart
 from millstream_server.archive.store.opening import probe
 from tests.fakes.store_proxy import StoreProxy, error_response, response
@@ -43,10 +43,10 @@ async def error_of(call):
 @pytest.mark.parametrize(
     ("mistake", "cause", "text"),
     [
-        ({"name": "absent"}, Cause.MISSING_BUCKET, "the bucket does not exist"),
-        ({"access_key": "other"}, Cause.CREDENTIALS, "InvalidAccessKeyId"),
-        ({"secret_key": "other"}, Cause.CREDENTIALS, "SignatureDoesNotMatch"),
-        ({"region": "eu-west-1"}, Cause.WRONG_REGION, "expecting 'us-east-1'"),
+        ({"name": "absent"}, StoreErrorCause.MISSING_BUCKET, "the bucket does not exist"),
+        ({"access_key": "other"}, StoreErrorCause.CREDENTIALS, "InvalidAccessKeyId"),
+        ({"secret_key": "other"}, StoreErrorCause.CREDENTIALS, "SignatureDoesNotMatch"),
+        ({"region": "eu-west-1"}, StoreErrorCause.WRONG_REGION, "expecting 'us-east-1'"),
     ],
 )
 async def test_a_mistake_in_the_settings_is_named(s3_bucket, mistake, cause, text):
@@ -83,19 +83,19 @@ async def test_a_private_ca_is_trusted_only_through_ssl_cert_file(s3_bucket, tmp
     async with await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context) as server:
         port = server.sockets[0].getsockname()[1]
         bucket = replace(s3_bucket, endpoint=f"https://127.0.0.1:{port}")
-        assert (await error_of(bucket.open().get("a"))).cause is Cause.UNTRUSTED
+        assert (await error_of(bucket.open().get("a"))).cause is StoreErrorCause.UNTRUSTED
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
-        assert (await error_of(bucket.open().get("a"))).cause is Cause.MISSING_OBJECT
+        assert (await error_of(bucket.open().get("a"))).cause is StoreErrorCause.MISSING_OBJECT
 
 
 @pytest.mark.parametrize(
     ("injected", "cause"),
     [
-        (error_response(301, "PermanentRedirect"), Cause.WRONG_REGION),
-        (error_response(403, "AccessDenied"), Cause.DENIED),
-        (error_response(403, "RequestTimeTooSkewed"), Cause.WRONG_CLOCK),
-        (error_response(507, "XMinioStorageFull"), Cause.FULL),
-        (response(404, "<html>no backend</html>"), Cause.UNREACHABLE),
+        (error_response(301, "PermanentRedirect"), StoreErrorCause.WRONG_REGION),
+        (error_response(403, "AccessDenied"), StoreErrorCause.DENIED),
+        (error_response(403, "RequestTimeTooSkewed"), StoreErrorCause.WRONG_CLOCK),
+        (error_response(507, "XMinioStorageFull"), StoreErrorCause.FULL),
+        (response(404, "<html>no backend</html>"), StoreErrorCause.UNREACHABLE),
     ],
     ids=lambda value: getattr(value, "name", ""),
 )
@@ -116,13 +116,16 @@ async def test_an_error_omits_the_secrets_that_the_server_repeats(store, proxy, 
 async def test_a_request_without_a_response_ends_at_its_deadline(s3_bucket, proxy):
     proxy.delay_ms = 3_600_000
     store = s3_bucket.through(proxy).open(timeout_ms=50)
-    assert (await error_of(store.get("a"))).cause in (Cause.TIMEOUT, Cause.UNREACHABLE)
+    assert (await error_of(store.get("a"))).cause in (
+        StoreErrorCause.TIMEOUT,
+        StoreErrorCause.UNREACHABLE,
+    )
     assert store.counters.failures["get"] == 1
 
 
 async def test_a_write_whose_response_was_lost_can_be_retried(store, proxy, s3_bucket):
     proxy.lose_response = 1
-    assert (await error_of(store.put("a", b"x"))).cause is Cause.UNREACHABLE
+    assert (await error_of(store.put("a", b"x"))).cause is StoreErrorCause.UNREACHABLE
     assert s3_bucket.keys() == ["a"]
     proxy.lose_response = 0
     await store.put("a", b"x")
@@ -138,7 +141,7 @@ async def test_an_upload_that_is_corrupted_in_transit_leaves_nothing(
 
     before = s3_server.unfinished_uploads()
     proxy.intercept = corrupt_last_part
-    assert (await error_of(store.upload("a", [data]))).cause is Cause.FAILED
+    assert (await error_of(store.upload("a", [data]))).cause is StoreErrorCause.FAILED
     assert s3_bucket.keys() == []
     assert s3_server.unfinished_uploads() <= before
 
@@ -186,5 +189,5 @@ async def test_a_deletion_that_fails_in_part_names_the_remaining_objects(store, 
     )
     proxy.intercept = lambda line, body: denial if "locked" in f"{line}{body}" else None
     errors = await store.delete(["a", "locked", "z"])
-    assert {key: error.cause for key, error in errors.items()} == {"locked": Cause.DENIED}
+    assert {key: error.cause for key, error in errors.items()} == {"locked": StoreErrorCause.DENIED}
     assert s3_bucket.keys() == ["locked"]

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from millstream_server.archive.store import folder
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.opening import open_store
 from tests.waiting import LIMIT_S, until
 
@@ -48,9 +48,9 @@ async def test_a_file_is_synced_before_it_is_visible_and_its_folders_afterwards(
 
 async def test_an_unmounted_share_fails_every_request_and_is_not_recreated(store, root):
     mounted = root.rename(root.with_name("elsewhere"))
-    assert await causes_of_all_requests(store) == {Cause.MISSING_FOLDER}
+    assert await causes_of_all_requests(store) == {StoreErrorCause.MISSING_FOLDER}
     root.mkdir()
-    assert await causes_of_all_requests(store) == {Cause.WRONG_ARCHIVE}
+    assert await causes_of_all_requests(store) == {StoreErrorCause.WRONG_ARCHIVE}
     root.rmdir()
     mounted.rename(root)
     await store.put("a", b"x")
@@ -58,7 +58,11 @@ async def test_an_unmounted_share_fails_every_request_and_is_not_recreated(store
 
 @pytest.mark.parametrize(
     ("number", "cause"),
-    [(errno.EROFS, Cause.READ_ONLY), (errno.ENOSPC, Cause.FULL), (errno.EIO, Cause.FAILED)],
+    [
+        (errno.EROFS, StoreErrorCause.READ_ONLY),
+        (errno.ENOSPC, StoreErrorCause.FULL),
+        (errno.EIO, StoreErrorCause.FAILED),
+    ],
 )
 async def test_a_failed_write_names_its_cause_and_leaves_no_file(
     store, root, monkeypatch, number, cause
@@ -83,7 +87,7 @@ async def test_a_hung_share_blocks_neither_callers_nor_the_shutdown(root, monkey
     monkeypatch.setattr(folder, "_write", hang)
     store = open_store(root.as_uri(), timeout_ms=20)
     errors = await asyncio.gather(*(store.put("a", b"") for _ in range(50)), return_exceptions=True)
-    assert {error.cause for error in errors} == {Cause.TIMEOUT}
+    assert {error.cause for error in errors} == {StoreErrorCause.TIMEOUT}
     await store.close()
     await until(lambda: len(threads) == 8)
     assert all(thread.is_alive() and thread.daemon for thread in threads)
@@ -132,4 +136,4 @@ async def test_a_folder_without_the_marker_returns_what_it_has_and_reports_no_lo
     for call in (store.get("a/missing"), store.put("a/b", b"y")):
         with pytest.raises(StoreError) as caught:
             await call
-        assert caught.value.cause is Cause.WRONG_ARCHIVE
+        assert caught.value.cause is StoreErrorCause.WRONG_ARCHIVE

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
-from millstream_server.archive.store.errors import Cause, MissingObjectError, StoreError
+from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
 from millstream_server.archive.store.old_versions import old_versions_remain, witness_key
 from millstream_server.erasure.broker.version_checks import VersionChecks
 from tests.fakes.memory_store import MemoryBucket, MemoryStore
@@ -60,9 +60,9 @@ async def test_an_erasure_that_left_no_versions_stays_complete(is_versioning, ha
 
 async def test_a_version_that_cannot_be_read_does_not_count_as_deleted():
     store = VersionedStore()
-    store.error = StoreError(Cause.DENIED, "access is denied")
+    store.error = StoreError(StoreErrorCause.DENIED, "access is denied")
     assert await old_versions_remain(store, "witness")
-    store.error = StoreError(Cause.UNREACHABLE, "no response")
+    store.error = StoreError(StoreErrorCause.UNREACHABLE, "no response")
     with pytest.raises(StoreError):
         await old_versions_remain(store, "witness")
 
@@ -74,7 +74,7 @@ async def test_a_witness_that_is_locked_against_overwriting_is_completed_later(i
 
     def lock_on_write(_operation, key):
         if key in store.bucket.locked_keys:
-            raise StoreError(Cause.LOCKED, "the object is locked")
+            raise StoreError(StoreErrorCause.LOCKED, "the object is locked")
         store.bucket.locked_keys.add(key)
 
     store.bucket.observers.append(lock_on_write)

@@ -4,7 +4,7 @@ import pytest
 
 from millstream_server.archive.store import interface
 from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
-from millstream_server.archive.store.errors import Cause, StoreError
+from millstream_server.archive.store.errors import StoreError, StoreErrorCause
 from millstream_server.archive.store.opening import open_store, probe
 from tests.fakes.small_s3 import Rejection, SmallS3
 
@@ -60,7 +60,7 @@ async def test_a_throttled_listing_continues_after_its_last_key(s3, store):
 async def test_a_server_that_stays_busy_is_named(s3):
     s3.reject = lambda _: SLOW_DOWN
     store = s3.bucket.open(patience_ms=0)
-    assert await cause_of(store.get("a")) is Cause.BUSY
+    assert await cause_of(store.get("a")) is StoreErrorCause.BUSY
     await store.close()
 
 
@@ -74,7 +74,7 @@ async def test_uploads_get_checksums_once_object_lock_demands_them(s3, store):
 
 async def test_a_workaround_that_did_not_help_is_not_kept(s3, store):
     s3.reject = lambda _: Rejection(400, "InvalidRequest")
-    assert await cause_of(store.put("a", b"x")) is Cause.FAILED
+    assert await cause_of(store.put("a", b"x")) is StoreErrorCause.FAILED
     s3.reject = lambda request: Rejection(400, "InvalidArgument") if has_checksum(request) else None
     await store.put("a", b"x")
 
@@ -124,14 +124,16 @@ async def test_a_locked_object_is_reported_and_does_not_fail_the_probe(s3, store
     s3.objects["free"] = b""
     await probe(store, "a/locked")
     errors = await store.delete(["a/locked", "free"])
-    assert {key: error.cause for key, error in errors.items()} == {"a/locked": Cause.LOCKED}
+    assert {key: error.cause for key, error in errors.items()} == {
+        "a/locked": StoreErrorCause.LOCKED
+    }
     assert list(s3.objects) == ["a/locked"]
 
 
 async def test_a_cold_object_is_remembered_until_it_is_read(s3, store):
     s3.objects["a"] = b"x"
     s3.reject = lambda _: Rejection(403, "InvalidObjectState")
-    assert await cause_of(store.get_range("a", 0, 1)) is Cause.COLD
+    assert await cause_of(store.get_range("a", 0, 1)) is StoreErrorCause.COLD
     assert store.cold_keys == {"a"}
     s3.reject = lambda _: None
     await store.get("a")
@@ -158,7 +160,7 @@ async def test_a_renewed_credentials_file_is_read_when_the_old_keys_expire(s3, t
     accept_only("second")
     for half_written in ("[default]\naws_access_key_id=second\n", "[def"):
         path.write_text(half_written)
-        assert await cause_of(store.get("a/b")) is Cause.CREDENTIALS
+        assert await cause_of(store.get("a/b")) is StoreErrorCause.CREDENTIALS
     write("second")
     assert await store.size("a/b") == 1
     write("third")

@@ -10,10 +10,10 @@ import pytest
 
 from millstream_server.archive.store.bucket_clients import SINGLE_REQUEST_BYTES_MAX
 from millstream_server.archive.store.errors import (
-    Cause,
     CorruptSourceError,
     MissingObjectError,
     StoreError,
+    StoreErrorCause,
 )
 from millstream_server.archive.store.interface import FilePart, UploadedPart
 from millstream_server.archive.store.opening import open_store
@@ -82,7 +82,7 @@ async def test_a_range_beyond_the_end_is_an_error(store, position):
     await store.put("a", b"abc")
     with pytest.raises(StoreError) as caught:
         await store.get_range("a", position, 2)
-    assert caught.value.cause is Cause.CORRUPT
+    assert caught.value.cause is StoreErrorCause.CORRUPT
 
 
 @pytest.mark.parametrize("size", SIZES)

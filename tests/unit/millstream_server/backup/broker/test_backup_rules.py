@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.archive import ArchiveState, DeletedTopic
-from millstream_metadata.backups import REMEMBERED_TOPICS_MAX, BackupState
+from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX, BackupState
 from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.manifests.format import ObjectRef

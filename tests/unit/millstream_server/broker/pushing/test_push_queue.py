@@ -11,7 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.pushing.push_queue import PushedPartition, PushQueue
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.resources.cold_reads import ColdReads
-from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.run import BatchRun
 from tests.fakes.broker_node import batch_of
 
 FRAME = frame(batch_of(b"v" * 1000))
@@ -39,10 +39,10 @@ class Partition(PushedPartition):
     def read_offset(self) -> int:
         return self.offset
 
-    def read(self, offset: int, bytes_max: int) -> Run:
+    def read(self, offset: int, bytes_max: int) -> BatchRun:
         self.reads += 1
         count = min(max(1, bytes_max // len(FRAME)), self.end - offset)
-        return Run(FRAME * count, offset, offset + count)
+        return BatchRun(FRAME * count, offset, offset + count)
 
     def lost(self, error: ServiceError) -> None:
         self.errors.append(error)
@@ -56,7 +56,7 @@ class Broker:
         self.cold_reads = ColdReads()
         self.now_s = 100.0
         self.timers: list[tuple[float, Callable[[], None]]] = []
-        self.jobs: list[tuple[Callable[[], Run], Callable[..., None]]] = []
+        self.jobs: list[tuple[Callable[[], BatchRun], Callable[..., None]]] = []
 
     def loop_time(self) -> float:
         return self.now_s
@@ -65,7 +65,7 @@ class Broker:
         self.timers.append((delay_s, callback))
         return SimpleNamespace(cancel=self.timers.clear)
 
-    def submit(self, job: Callable[[], Run], done: Callable[..., None]) -> None:
+    def submit(self, job: Callable[[], BatchRun], done: Callable[..., None]) -> None:
         self.jobs.append((job, done))
 
     def end_read(self, error: ServiceError | None = None) -> None:

@@ -5,7 +5,7 @@ import pytest
 from millstream_protocol.v1.backup_metadata_pb2 import Erasure
 from millstream_protocol.v1.broker_erasure_service_pb2 import CompareLogResponse
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
-from millstream_server.erasure.rules.passes import (
+from millstream_server.erasure.passes import (
     PassProgress,
     current_progress,
     has_former_replica,

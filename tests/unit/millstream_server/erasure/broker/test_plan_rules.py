@@ -10,8 +10,8 @@ from millstream_protocol.v1.broker_erasure_service_pb2 import (
     FindMatchesResponse,
 )
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun, set_aside_id
-from millstream_server.erasure.rules import offsets
-from millstream_server.erasure.rules.plans import (
+from millstream_server.erasure.planning import scanned_offsets as offsets
+from millstream_server.erasure.planning.plans import (
     add_matches,
     backup_warnings,
     check_request,
@@ -19,8 +19,8 @@ from millstream_server.erasure.rules.plans import (
     unscanned_topics,
     without_dropped,
 )
-from millstream_server.erasure.rules.selection import Target
-from millstream_server.erasure.rules.split_lines import Piece, SplitLines
+from millstream_server.erasure.planning.selection import TargetTopic
+from millstream_server.erasure.planning.split_lines import PieceLocation, SplitLines
 from millstream_server.erasure.wire import decode_erasure, encode_records
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
@@ -82,7 +82,7 @@ def test_a_leader_that_ignores_anywhere_fails_the_plan():
 
 
 def test_unscanned_records_matter_with_a_separate_backup_or_for_a_named_deleted_topic():
-    targets = [Target("logs", LOGS, [0]), Target("gone", b"id", [0], is_deleted=True)]
+    targets = [TargetTopic("logs", LOGS, [0]), TargetTopic("gone", b"id", [0], is_deleted=True)]
     records = pb.ErasedRecords(unscanned=[{"topic_id": each.topic_id} for each in targets])
     assert unscanned_topics(records, targets, ["*"], IMAGE) == []
     assert unscanned_topics(records, targets, ["logs", "gone"], IMAGE) == ["gone"]
@@ -162,7 +162,9 @@ def test_a_set_aside_match_must_not_name_another_record_of_the_log(run, expected
 )
 def test_windows_give_the_same_result_as_whole_lines(query, expected, bytes_max):
     stored = [("a", b"aaab"), ("b", b"xxxx"), ("a", b"cccd"), ("a", b"eeef"), ("a", b"ghhh")]
-    values = {Piece(offset, 1, name, 4): value for offset, (name, value) in enumerate(stored)}
+    values = {
+        PieceLocation(offset, 1, name, 4): value for offset, (name, value) in enumerate(stored)
+    }
     erasure = ErasureQuery(query, anywhere=False)
     lines = SplitLines(erasure, [*reversed(values), *values])
     for portion in lines.portions(bytes_max):

@@ -4,9 +4,8 @@ import pytest
 
 from millstream_protocol.v1.backup_metadata_pb2 import BackupDestination, Erasure
 from millstream_protocol.v1.broker_erasure_service_pb2 import DescribeErasingResponse
-from millstream_server.erasure.follow_ups import follow_up_id
-from millstream_server.erasure.rules.follow_ups import awaiting_follow_ups, may_be_served
-from millstream_server.erasure.rules.status import statuses_of
+from millstream_server.erasure.follow_ups import awaiting_follow_ups, follow_up_id, may_be_served
+from millstream_server.erasure.status import statuses_of
 from tests.fakes.erasure_images import IMAGE, LOGS, with_erasures
 from tests.fakes.metadata_images import after, fence
 

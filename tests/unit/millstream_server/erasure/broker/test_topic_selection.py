@@ -4,16 +4,16 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import RestoreSource, TopicCopy
-from millstream_server.erasure.rules.selection import Target, select_targets
+from millstream_server.erasure.planning.selection import TargetTopic, select_targets
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller
 from millstream_server.runtime.text.log_topics import LogTopics
 from tests.fakes.erasure_images import IMAGE, LOGS, OTHER, with_erasures
 
 CANDIDATES = [
-    Target("logs", LOGS, [0]),
-    Target("other", OTHER, [0]),
-    Target("logs.deleted", b"deleted", [0], is_deleted=True),
-    Target("logs.table", b"table", [0], is_compacted=True),
+    TargetTopic("logs", LOGS, [0]),
+    TargetTopic("other", OTHER, [0]),
+    TargetTopic("logs.deleted", b"deleted", [0], is_deleted=True),
+    TargetTopic("logs.table", b"table", [0], is_compacted=True),
 ]
 
 

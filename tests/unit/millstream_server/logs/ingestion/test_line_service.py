@@ -1,3 +1,5 @@
+"""The protocols over plain HTTP share one gRPC service, with a row each."""
+
 from millstream_server.logs.ingestion.loki.receiver import LOKI_PUSH_SERVICE
 from millstream_server.logs.ingestion.text.receiver import TEXT_UPLOAD_SERVICE
 from millstream_server.runtime.rpc.table import CallTable

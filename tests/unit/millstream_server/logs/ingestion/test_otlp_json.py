@@ -13,10 +13,10 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from prometheus_client import CollectorRegistry
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp import json_export
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.export import LogExports
-from millstream_server.logs.ingestion.otlp.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from millstream import CoreFields
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import NESTED, Line
+from millstream_server.logs.line.fields import NESTED, ParsedLine
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 def line_of(value):
     text = value if isinstance(value, str) else json.dumps(value)
-    return Line("logs", None, text.encode(), ())
+    return ParsedLine("logs", None, text.encode(), ())
 
 
 def core_of(line):

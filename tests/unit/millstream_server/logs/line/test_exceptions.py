@@ -6,7 +6,7 @@ import traceback
 import pytest
 
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.signatures import signature_of
 from tests.fakes.memory_search import MemoryCluster
 
@@ -96,7 +96,9 @@ TRACES = {
 
 
 def line_of(value):
-    return Line("", None, (value if isinstance(value, str) else json.dumps(value)).encode(), ())
+    return ParsedLine(
+        "", None, (value if isinstance(value, str) else json.dumps(value)).encode(), ()
+    )
 
 
 @pytest.mark.parametrize("name", TRACES)

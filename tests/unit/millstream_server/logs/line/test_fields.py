@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan.needles import Prefilter
+from millstream_server.search.scan.prefilter.literals import Prefilter
 from tests.log_formats import WRAPPERS
 
 ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET %s HTTP/1.1" 200 1'
@@ -14,7 +14,7 @@ ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET %s HTTP/1.1" 200 1'
 
 def line_of(value, headers=()):
     text = value if isinstance(value, str) else json.dumps(value)
-    return Line("logs", None, text.encode(), headers)
+    return ParsedLine("logs", None, text.encode(), headers)
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def test_a_query_finds_what_a_reader_sees(value, query):
     ],
 )
 def test_a_value_is_counted_once_and_without_the_punctuation_around_it(text, value):
-    assert Field("path").shown_texts(line_of(text)) == [value]
+    assert LineField("path").shown_texts(line_of(text)) == [value]
 
 
 def test_a_word_is_found_in_the_value_of_a_header():
@@ -84,7 +84,7 @@ def test_a_word_matches_the_header_of_a_collector_only_as_a_whole():
 def test_a_field_of_the_line_overrides_the_header_of_a_collector_only_in_counts():
     line = line_of({"hostname": "a", "user": "a"}, [("host", b"b"), ("user", b"b")])
     assert parse_query("host=a host=b headers.host=b user=a user=b").matches(line)
-    assert Field("host").shown_texts(line) == ["a"]
+    assert LineField("host").shown_texts(line) == ["a"]
 
 
 @pytest.mark.parametrize(
@@ -109,5 +109,5 @@ def test_a_sentence_does_not_override_the_header_of_a_collector(text):
 def test_a_stack_trace_in_a_message_is_the_exception(before, trace):
     prefilter = Prefilter(parse_query("exception=*").required())
     for wrap in (str, *WRAPPERS.values()):
-        assert Field("exception").texts(line_of(wrap(before + trace))) == [trace]
+        assert LineField("exception").texts(line_of(wrap(before + trace))) == [trace]
         assert prefilter.positions_in(wrap(before + trace).encode()) != []

@@ -7,7 +7,7 @@ from datetime import UTC
 
 import pytest
 
-from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.formats.table import (
     TEXT_FORMAT_PART,
     TEXT_FORMAT_START,
@@ -24,7 +24,7 @@ each_sample = pytest.mark.parametrize("sample", SAMPLES, ids=range(len(SAMPLES))
 
 
 def line_of(text):
-    return Line("logs", None, text.encode(), ())
+    return ParsedLine("logs", None, text.encode(), ())
 
 
 @pytest.mark.parametrize("row", TEXT_FORMATS, ids=lambda row: row.name)
@@ -37,8 +37,8 @@ def test_a_sample_has_its_level_its_time_and_its_fields(sample):
     line = line_of(sample.text)
     assert level_name(line, LEVEL) == (sample.level and sample.level.upper())
     for name, value in sample.fields.items():
-        assert Field(name).shown_texts(line) == [value]
-    if len(Field("time").first_text(line) or "") > len("12:00:00.123"):
+        assert LineField(name).shown_texts(line) == [value]
+    if len(LineField("time").first_text(line) or "") > len("12:00:00.123"):
         assert line_time_ns(sample.text, UTC, SAMPLE_SECOND * 10**9) // 10**9 == SAMPLE_SECOND
 
 
@@ -49,12 +49,12 @@ def test_a_sample_keeps_its_level_and_its_fields_within_two_wrappers(sample):
         if sample.level:
             assert level_name(line, LEVEL) == sample.level.upper(), line.text
         for name, value in sample.fields.items():
-            assert value in Field(name).texts(line), line.text
+            assert value in LineField(name).texts(line), line.text
 
 
 def test_text_within_too_many_layers_keeps_its_pairs():
     line = line_of("a | " * 1000 + "user=kim")
-    assert (len(line.layers), Field("user").texts(line)) == (LAYERS_MAX, ["kim"])
+    assert (len(line.layers), LineField("user").texts(line)) == (LAYERS_MAX, ["kim"])
 
 
 def test_spliced_samples_raise_no_exception():

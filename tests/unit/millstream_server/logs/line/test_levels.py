@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.levels import LEVEL, LEVELS, line_rank
 
 TIME = "2026-01-31 12:00:00"
@@ -43,5 +43,5 @@ TIME = "2026-01-31 12:00:00"
     ],
 )
 def test_the_level_comes_from_the_most_reliable_place(text, level):
-    rank, _ = line_rank(Line("logs", None, text.encode(), ()), LEVEL)
+    rank, _ = line_rank(ParsedLine("logs", None, text.encode(), ()), LEVEL)
     assert (None if rank is None else LEVELS[rank][0]) == level

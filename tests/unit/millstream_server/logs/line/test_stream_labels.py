@@ -4,7 +4,7 @@ import pytest
 
 from millstream_server.logs.line import streams
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.search.language.parser import parse_query
 
@@ -12,11 +12,11 @@ DEFAULTS = {"topic": "logs", "service_name": "unknown_service", "detected_level"
 
 
 def pushed(text, labels, **metadata):
-    return Line("logs", None, text, PushedStream(labels).headers(123456, metadata.items()))
+    return ParsedLine("logs", None, text, PushedStream(labels).headers(123456, metadata.items()))
 
 
 def produced(text, **headers):
-    return Line("logs", None, text, list(headers.items()))
+    return ParsedLine("logs", None, text, list(headers.items()))
 
 
 @pytest.mark.parametrize(

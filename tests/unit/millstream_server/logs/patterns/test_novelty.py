@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.novelty import pattern_id, recognize
 from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.search.language.parser import parse_query
@@ -12,7 +12,7 @@ from millstream_server.search.language.templates import condition_for_id
 
 
 def line_of(message):
-    return Line("", None, f"ERROR {message}".encode(), ())
+    return ParsedLine("", None, f"ERROR {message}".encode(), ())
 
 
 def new_among(messages, known):

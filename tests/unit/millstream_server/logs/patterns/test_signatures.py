@@ -4,13 +4,15 @@ import json
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.signatures import example_of, signature_of
 from millstream_server.search.language.parser import parse_query
 
 
 def line_of(value):
-    return Line("", None, (value if isinstance(value, str) else json.dumps(value)).encode(), ())
+    return ParsedLine(
+        "", None, (value if isinstance(value, str) else json.dumps(value)).encode(), ()
+    )
 
 
 @pytest.mark.parametrize(

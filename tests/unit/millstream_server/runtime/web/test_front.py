@@ -31,7 +31,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers
-from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
@@ -88,10 +88,10 @@ async def serving(
         held_bytes_max=2 * BODY_BYTES_MAX,
         web=front,
     )
-    service = Service(
+    service = ServiceRows(
         pb.DESCRIPTOR.services_by_name["BrokerService"],
-        Row("Publish", Broker.publish, Operation.WRITE, always()),
-        Row("Subscribe", Broker.subscribe, Operation.READ, always()),
+        MethodRow("Publish", Broker.publish, Operation.WRITE, always()),
+        MethodRow("Subscribe", Broker.subscribe, Operation.READ, always()),
     )
     CallTable(server, callers=broker).add(service, broker)
     free = "127.0.0.1:0"

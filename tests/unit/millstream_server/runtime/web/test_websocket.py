@@ -14,7 +14,7 @@ from millstream.transport import Limits
 from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.front import WebFront
-from millstream_server.runtime.web.routes import Route
+from millstream_server.runtime.web.routes import HttpRoute
 from millstream_server.runtime.web.websocket import WebSocket
 from tests.fakes.certificate_authority import LOOPBACK, Authority
 from tests.unit.millstream_server.runtime.web.test_front import ORIGIN, request, response
@@ -31,7 +31,7 @@ class Feed:
     """Sends the messages of a queue, and closes the WebSocket at an empty one."""
 
     def __init__(self, timeout_s: float) -> None:
-        routes = [Route("/feed", {b"GET": self._serve})]
+        routes = [HttpRoute("/feed", {b"GET": self._serve})]
         front = WebFront([ORIGIN], lambda *_: None, timeout_s, routes=routes)
         self.server = Server(Limits(1000), held_bytes_max=10_000, web=front)
         self.port = 0

@@ -8,16 +8,16 @@ import numpy as np
 import pytest
 
 from millstream._search.deep_json import DEPTH_MAX
-from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.levels import line_rank, rank_of
 from millstream_server.sealing.columns import extraction
-from millstream_server.sealing.columns.cells import IRREGULAR, Readings, as_readings, cell_of
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.cells import IRREGULAR, CellReadings, as_readings, cell_of
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.nanos import NanosColumn
 from millstream_server.sealing.columns.shapes import decoding
-from tests.fakes.disguised_lines import MUTATIONS
+from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
 from tests.log_formats import WRAPPERS
 
@@ -25,20 +25,20 @@ pytestmark = pytest.mark.slow
 
 
 def cells_of(field, *texts, headers=()):
-    lines = Lines([text.encode() for text in texts], [headers] * len(texts))
+    lines = RawLines([text.encode() for text in texts], [headers] * len(texts))
     return extract([field], lines).cells(field).at(np.arange(len(texts)))
 
 
 def extracted_nanos(values, times_ms):
     nanos = NanosColumn(values, np.array(times_ms))
-    extract(["level"], Lines(values, None), on_plain_json=nanos.add)
+    extract(["level"], RawLines(values, None), on_plain_json=nanos.add)
     return nanos.finish().tolist()
 
 
 def check_extraction(fields, lines):
     parsed = [lines.line(row) for row in range(len(lines.values))]
     for name, cells in extract(fields, lines).columns.items():
-        field = Field(name)
+        field = LineField(name)
         for line, cell in zip(parsed, cells.at(np.arange(len(parsed))), strict=True):
             assert cell == cell_of(field, line), (name, line.text, line.headers)
             if cell is IRREGULAR:
@@ -74,7 +74,7 @@ def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
         for mutate in MUTATIONS.values()
     ]
     names = [name for sample in row.samples for name in sample.fields]
-    check_extraction(["level", "service", "host", *names], Lines(values, None))
+    check_extraction(["level", "service", "host", *names], RawLines(values, None))
 
 
 @pytest.mark.parametrize(
@@ -82,16 +82,16 @@ def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
     [
         ("n", '{"n":1.50}', "1.50"),
         ("n", '{"m":1}', None),
-        ("n", '{"n":null}', Readings("null", ("null",), False)),
+        ("n", '{"n":null}', CellReadings("null", ("null",), False)),
         ("n", '{"n":1,"n":2}', IRREGULAR),
         ("n", '{"n":1,"n":2,"a":"\\u003a"}', IRREGULAR),
         ("n", '{"n":"a","\\u006e":"b"}', IRREGULAR),
         ("n", '{"n":[1,2]}', IRREGULAR),
-        ("n", '{"message":"tried n=3, failed"}', Readings("3", ("3", "3,"), True)),
-        ("level", '{"level":50}', Readings("ERROR", ("50",), True)),
-        ("level", "<11>Jan 31 12:00:00 web cart: late", Readings("ERROR", (), False)),
+        ("n", '{"message":"tried n=3, failed"}', CellReadings("3", ("3", "3,"), True)),
+        ("level", '{"level":50}', CellReadings("ERROR", ("50",), True)),
+        ("level", "<11>Jan 31 12:00:00 web cart: late", CellReadings("ERROR", (), False)),
         ("service", "paid", "ship"),
-        ("service", '{"service":"shop"}', Readings("shop", ("ship", "shop"), True)),
+        ("service", '{"service":"shop"}', CellReadings("shop", ("ship", "shop"), True)),
         ("message", '{"message":"paid"}', IRREGULAR),
     ],
 )
@@ -106,13 +106,13 @@ def test_a_repeated_key_has_the_cells_that_the_parser_finds(key):
     firsts = ('"ERROR"', '"3"', '"level=warn"', '{"level":"warn"}')
     for first, rest in product(firsts, ("", ',"level":"INFO"', ',"level":-0')):
         texts = [f'{{{member}"{key}":""{rest}}}' for member in ("", f'"{key}" :{first},', "")]
-        check_extraction(["level"], Lines([text.encode() for text in texts], None))
+        check_extraction(["level"], RawLines([text.encode() for text in texts], None))
 
 
 def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
     value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
     for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
-        check_extraction(["level"], Lines([value[:at] + byte + value[at + 1 :]], None))
+        check_extraction(["level"], RawLines([value[:at] + byte + value[at + 1 :]], None))
 
 
 @pytest.mark.parametrize("rare", ['{"extra":{"n":2}}', '{"\\"":1,"n":2}', '{"":1,"n":2}', "n=2"])
@@ -184,4 +184,4 @@ def test_a_message_supplies_each_field_of_its_format(row):
     for sample, mutate in product(row.samples, MUTATIONS.values()):
         value = json.dumps({"message": mutate(random, sample.text)}).encode()
         for name in sample.fields:
-            check_extraction([name], Lines([value], None))
+            check_extraction([name], RawLines([value], None))

@@ -12,7 +12,7 @@ import pytest
 
 from millstream_server.sealing.columns import arrow
 from millstream_server.sealing.columns.choice import choose_columns
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.schema import COLUMNS_MAX, NOTES, columns_for, merged_columns
 from tests.fakes.odd_lines import FIELDS, odd_lines
 from tests.log_formats import WRAPPERS
@@ -23,7 +23,7 @@ STANDARD = {"level": "text", "service": "text", "host": "text"}
 
 
 def lines_of(texts):
-    return Lines([text.encode() for text in texts], None)
+    return RawLines([text.encode() for text in texts], None)
 
 
 def kinds_of(columns):
@@ -102,7 +102,7 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
 
 @pytest.mark.parametrize("values", [[], [None], [b"\xff\x00"] * 9])
 def test_records_without_fields_get_the_standard_columns(values):
-    lines = Lines(values, None)
+    lines = RawLines(values, None)
     columns = choose_columns(lines, ())
     assert kinds_of(columns) == STANDARD
     assert arrow.from_arrow(columns, stored(columns, lines)).row_count == len(values)

@@ -11,11 +11,11 @@ from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.logs.line import streams
 from millstream_server.logs.line.streams import PUSHED_FIELD, PushedStream, label_field
 from millstream_server.sealing.columns.cells import IRREGULAR
-from millstream_server.sealing.columns.extraction import Lines, extract
+from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
 from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet import derived
-from millstream_server.sealing.parquet.reader import Recent
+from millstream_server.sealing.parquet.reader import LruCache
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.scan.sealed.segment import SearchedSegment
 from tests.fakes.odd_lines import odd_lines
@@ -38,7 +38,7 @@ def mixed_lines(random, pushed_share):
     for row in random.sample(range(120), int(120 * pushed_share)):
         stream, metadata = random.choice(senders)
         headers[row] = stream.headers(random.choice([0, row]), metadata.items())
-    return Lines(values, headers)
+    return RawLines(values, headers)
 
 
 def seal(disk, lines):
@@ -46,7 +46,9 @@ def seal(disk, lines):
 
 
 def opened(disk, source):
-    return SearchedSegment(disk.open(source), disk.files.open(source.paths.index), Recent(1 << 24))
+    return SearchedSegment(
+        disk.open(source), disk.files.open(source.paths.index), LruCache(1 << 24)
+    )
 
 
 def cells_of(line):
@@ -123,7 +125,7 @@ def test_hundreds_of_streams_are_summarized_and_more_still_have_columns(pod_coun
     pods = [f"shop-{number}" for number in range(pod_count)]
     headers = [PushedStream({"pod": pod}).headers(1, [("id", pod)]) for pod in pods]
     disk = Disk()
-    segment = opened(disk, seal(disk, Lines([b"level=warn"] * pod_count, headers)))
+    segment = opened(disk, seal(disk, RawLines([b"level=warn"] * pod_count, headers)))
     assert segment.stream_summaries().of([0])[1] == unknown
     field = label_field("pod")
     assert segment.fields([0], [field]).cells(field).at(np.arange(pod_count)) == pods
@@ -139,7 +141,7 @@ def test_an_erasure_removes_labels_and_metadata_from_the_stream_summary():
 
     secret = PushedStream({"hunter2": "hunter2"}).headers(0, [("file", "hunter2")])
     disk = Disk()
-    source = seal(disk, Lines([b"host=hunter2", b"host=hunter2", b"kept"], [secret, (), ()]))
+    source = seal(disk, RawLines([b"host=hunter2", b"host=hunter2", b"kept"], [secret, (), ()]))
     assert summary(source).count(b"hunter2") == 4
     records = {(0, Batches.epoch), (1, Batches.epoch)}
     erased = disk.rewrite(source, erased=ErasedOffsets.of_records(records))

@@ -80,7 +80,7 @@ def test_bitmaps_of_another_normalization_are_ignored(monkeypatch):
     monkeypatch.setattr(writer, "NORMALIZATION_VERSION", NORMALIZATION_VERSION + 1)
     index = opened(encoded(GROUPS, SECTIONS))
     assert index.is_outdated
-    assert index.has_disguises(1)
+    assert index.has_escapes(1)
     assert index.bitmaps() is None
     assert candidates("deadlock", index) == [0, 1, 2]
     assert index.section("values", 3) == b"some values"

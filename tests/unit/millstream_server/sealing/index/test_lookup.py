@@ -7,15 +7,15 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.sealing.index import windows
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan.index_lookup import lookup_for
-from tests.fakes.disguised_lines import MUTATIONS, queries_about
+from millstream_server.search.scan.prefilter.index_lookup import lookup_for
+from tests.fakes.escaped_lines import MUTATIONS, queries_about
 from tests.fakes.search_index import IDENTITY, Ranges, all_groups, encoded, opened
 from tests.log_formats import WRAPPERS
 
@@ -53,7 +53,7 @@ def test_a_row_group_with_a_matching_line_is_a_candidate(row):
         values.append(text.encode())
     index = opened(encoded([value] for value in values))
     for group, value in enumerate(values):
-        line = Line("t", None, value, ())
+        line = ParsedLine("t", None, value, ())
         for text in queries_about(random, line):
             if parse_query(text).matches(line):
                 hits += 1
@@ -76,7 +76,7 @@ def test_every_raw_or_parsed_text_of_nested_and_broken_lines_is_found(seed):
         groups.append([raw(noise(2)), value, raw(noise(2))])
     index = opened(encoded(groups))
     for group, (_, value, _) in enumerate(groups):
-        line = Line("t", None, value, ())
+        line = ParsedLine("t", None, value, ())
         texts = {value.decode("utf-8", "replace"), *line.texts(), *line.messages()}
         lookup = TextLookup([text] for text in texts)
         assert lookup.candidates(index, [group]) == [group], groups[group]
@@ -106,7 +106,7 @@ def test_every_raw_or_parsed_text_of_nested_and_broken_lines_is_found(seed):
     ],
 )
 def test_only_the_row_group_with_the_text_is_a_candidate(query, value):
-    assert parse_query(query).matches(Line("t", None, value.encode(), ()))
+    assert parse_query(query).matches(ParsedLine("t", None, value.encode(), ()))
     index = opened(encoded([UNRELATED, [None, value.encode(), b""], []]))
     assert candidates(query, index) == [1]
     assert candidates("somethingelse", index) == []
@@ -130,7 +130,7 @@ def test_a_query_without_a_long_required_text_rules_out_nothing(query):
 def test_a_row_group_whose_text_is_uncertain_is_always_a_candidate(value):
     index = opened(encoded([UNRELATED, [value]]))
     assert candidates("anything", index) == [1]
-    assert index.has_disguises(1)
+    assert index.has_escapes(1)
 
 
 def test_only_row_groups_with_escapes_are_flagged():

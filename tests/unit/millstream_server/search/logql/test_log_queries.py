@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.text.log_topics import LogTopics
@@ -108,10 +108,10 @@ async def test_a_native_search_sorts_by_pushed_nanoseconds_behind_many_ties(log_
 
 
 @pytest.mark.sampled
-async def test_needles_and_columns_lose_no_line_that_the_pipeline_accepts(log_of, context_of):
+async def test_prefilter_and_columns_lose_no_line_that_the_pipeline_accepts(log_of, context_of):
     random = Random(1)
     records = random_records(random, range(300))
-    lines = [Line("logs", *record[2:]) for record in records]
+    lines = [ParsedLine("logs", *record[2:]) for record in records]
     context = context_of(log_of(records))
     for line in random.sample(lines, 40):
         parser = random.choice(["", "| json", "| logfmt"])

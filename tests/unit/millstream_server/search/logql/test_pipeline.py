@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import JSON_FORMATS
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.sealing.columns.table import FieldTable
@@ -17,7 +17,7 @@ NOT_JSON = {"__error__": "JSONParserErr"}
 def processed(stages, text):
     pipeline, line = (
         pipeline_for('{app="shop"}' + stages),
-        Line("logs", None, text.encode(), HEADERS),
+        ParsedLine("logs", None, text.encode(), HEADERS),
     )
     assert pipeline.matches(line) == (pipeline.process(line) is not None)
     return pipeline.process(line)
@@ -102,7 +102,7 @@ def test_the_labels_that_a_caller_reads_do_not_depend_on_the_skipped_ones():
         narrow = Pipeline(whole.query, reads[:2])
         for headers in [(), HEADERS, [("host", b"h"), ("a", b"2")]] * 3:
             members = [f'"{key}":{random.choice(values)}' for key in random.choices(keys, k=6)]
-            line = Line("logs", None, ("{" + ",".join(members) + "}").encode(), headers)
+            line = ParsedLine("logs", None, ("{" + ",".join(members) + "}").encode(), headers)
             expected, found = whole.process(line), narrow.process(line)
             assert narrow.matches(line) == (expected is not None)
             assert not found or list(map(found.get, reads)) == list(map(expected.get, reads))

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.search.language.values import digest
 from millstream_server.search.results.standing import collector, old_lines, query_count
-from millstream_server.search.scan import batch_columns
+from millstream_server.search.scan.batches import column_blocks as batch_columns
 from millstream_server.search.standing.reading import progress
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
@@ -14,7 +14,7 @@ from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import SealedLog
 from tests.fakes.standing_cluster import LATE_MS, STEP_MS
 from tests.fakes.stored_batches import records_in
-from tests.unit.millstream_server.search.test_sealed_results import (
+from tests.unit.millstream_server.search.scan.test_sealed_results import (
     FIELDS,
     QUERIES,
     random_log,

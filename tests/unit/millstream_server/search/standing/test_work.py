@@ -6,7 +6,8 @@ import pytest
 
 from millstream_server.search.results.standing import collector
 from millstream_server.search.results.standing.query_count import QueryCount
-from millstream_server.search.scan import batch_columns, column_block
+from millstream_server.search.scan import column_block
+from millstream_server.search.scan.batches import column_blocks as batch_columns
 from millstream_server.search.standing.reading import progress, scans
 from millstream_server.search.standing.windows.grid import BucketGrid, bucket_of
 from millstream_server.search.standing.windows.model import StandingQuery

@@ -9,9 +9,9 @@ import pytest
 
 from millstream._search.results import count_from_proto
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.statistics.distinct import DistinctValues
-from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.partial import StatisticsPlan
 from millstream_server.search.statistics.percentiles import GAMMA
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
@@ -69,9 +69,9 @@ async def test_columns_read_odd_values_as_the_parser_does(seed, tmp_path):
     lines = [(NOW_MS, (random.choice(forms) % value).encode()) for value in values]
     names = ["sum(n)", "avg(n)", "min(n)", "max(n)", "p10(n)", "p50(n)", "p90(n)", "sum(level)"]
     names += ["distinct(n)", "distinct(level)"] * (seed >= 8)
-    partial = (plan := Plan(names)).new()
+    partial = (plan := StatisticsPlan(names)).new()
     for _, line in lines:
-        partial.add(plan.texts(Line("logs", None, line, ())))
+        partial.add(plan.texts(ParsedLine("logs", None, line, ())))
     for log in logs_of(lines, tmp_path):
         (group,) = (await log.search(count={"statistics": names})).counts
         assert list(group.statistics) == plan.results(partial)

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from millstream_server.search.statistics.distinct import DistinctValues
-from millstream_server.search.statistics.partial import Plan
+from millstream_server.search.statistics.partial import StatisticsPlan
 
 GOLDEN = Path(__file__).with_name("golden")
-PLAN = Plan(["distinct(user)", "p10(n)", "p50(n)", "p90(n)"])
+PLAN = StatisticsPlan(["distinct(user)", "p10(n)", "p50(n)", "p90(n)"])
 
 
 def partial_of(line_numbers):

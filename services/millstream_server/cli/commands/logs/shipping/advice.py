@@ -2,14 +2,14 @@
 
 from collections.abc import Sequence
 
-from millstream_server.logs.entries.reader import Entry
+from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 _AHEAD_MS_MAX = 20 * 60_000
 
 
-def time_advice(name: str, entries: Sequence[Entry], now_ms: float) -> str | None:
+def time_advice(name: str, entries: Sequence[TextEntry], now_ms: float) -> str | None:
     """Return a warning if any entry of an input is in the future."""
     if entries and max([entry.timestamp_ms for entry in entries]) > now_ms + _AHEAD_MS_MAX:
         return f"{name}: some lines have times in the future; check --timezone"

@@ -4,10 +4,10 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.manifests.format import ObjectRef
-from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, TopicBackup
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.erasure.broker import places
-from millstream_server.erasure.broker.finding import MatchFinder, Wanted
+from millstream_server.erasure.broker.finding import MatchFinder, WantedRecords
 from millstream_server.erasure.offsets import ErasedOffsets
 from tests.fakes.archiving_brokers import TOPIC
 from tests.fakes.broker_node import batch_of, produce_request
@@ -18,7 +18,7 @@ from tests.unit.millstream_server.search.test_sealed_service import Worker
 async def find(brokers, query, **options):
     """Return the offsets of the matches, and of the samples."""
     finder = MatchFinder(brokers.leader.app.replicas, Worker())
-    arguments = brokers.leader.replica(TOPIC), Wanted(query, **options)
+    arguments = brokers.leader.replica(TOPIC), WantedRecords(query, **options)
     scans = finder.in_log, finder.in_set_aside
     found = [piece for scan in scans async for piece in scan(*arguments)]
     erased = ErasedOffsets(run for piece in found for run in piece.ranges)
@@ -83,7 +83,7 @@ async def test_a_backup_that_is_ahead_of_the_log_is_unscanned(
     topic = TopicBackup(name=TOPIC, topic_id=brokers.key[0].hex(), partitions=(backup,))
 
     async def committed_point(broker):
-        return Point(cluster_id="c", sequence=1, cut_ms=1, metadata=b"", topics=(topic,))
+        return BackupPoint(cluster_id="c", sequence=1, cut_ms=1, metadata=b"", topics=(topic,))
 
     monkeypatch.setattr(places, "committed_point", committed_point)
     node = brokers.leader

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.broker.monitoring.reports import archive_report

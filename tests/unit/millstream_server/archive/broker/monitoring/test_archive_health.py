@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from millstream.v1.monitoring_service_pb2 import ArchiveState
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_metadata.topics import tiering

@@ -4,7 +4,7 @@ import pytest
 
 from millstream_server.archive.broker.monitoring.expired_records import find_expired_end
 from millstream_server.archive.broker.rules.expiry import SegmentExpiry
-from millstream_server.archive.loader import ManifestLoader
+from millstream_server.archive.manifests.loader import ManifestLoader
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.manifests import FOLDER, ManifestWriter
 from tests.fakes.memory_store import MemoryStore

@@ -13,11 +13,11 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.archive import ArchiveState
 from millstream_metadata.metadata_version import ARCHIVE_VERSION
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.archive.binding import ArchiveBinding, marker_key
 from millstream_server.archive.broker.reading.reads import ArchivedReads
-from millstream_server.archive.manifests.changes import Change, Limits
+from millstream_server.archive.manifests.changes import ManifestChange, ManifestLimits
 from millstream_server.archive.manifests.format import ArchivedSegment, ObjectRef, encode_aborted
-from millstream_server.archive.manifests.names import PartitionFolder, Stem
+from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder
+from millstream_server.archive.marker.binding import ArchiveBinding, marker_key
 from millstream_server.broker.fetch.local_subscription import LocalSubscription
 from millstream_server.broker.resources.config import ArchiveConfig
 from millstream_server.broker.state.isolation import READ_COMMITTED
@@ -102,16 +102,18 @@ class Tiered:
         """Archive ranges of offsets, each cut from a segment that begins at 0."""
         image = replace(self.node.metadata.image, archive=ArchiveState("id"))
         folder, manifests = PartitionFolder.of(image, *self.log.key), self.binding.manifests
-        change = Change(
+        change = ManifestChange(
             start_offset=start_offset, segments=tuple(self._upload(folder, *at) for at in ranges)
         )
-        revision = await manifests.revise(folder, self._head, change, self._stem(), 0, Limits(2, 2))
+        revision = await manifests.revise(
+            folder, self._head, change, self._stem(), 0, ManifestLimits(2, 2)
+        )
         self.objects |= {folder.key(name): data for name, data in revision.objects.items()}
         self._head, state = revision.head, ArchiveState("id", {self.log.key: revision.pointer})
         self.node.metadata.change(replace(image, archive=state))
 
     def _stem(self):
-        return Stem.new(self._head.sequence + 1 if self._head else 1, 1, self._random)
+        return ObjectStem.new(self._head.sequence + 1 if self._head else 1, 1, self._random)
 
     def _upload(self, folder, base, end):
         stem, aborted = self._stem(), tuple(self._aborted.between(base, end))

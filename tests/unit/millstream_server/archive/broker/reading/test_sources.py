@@ -7,14 +7,14 @@ import pytest
 from millstream.record import parse_header
 from millstream.record.batch import frame
 from millstream_server.archive.broker.reading.frames import beginning_at, selected
-from millstream_server.archive.broker.reading.listing import Listing
+from millstream_server.archive.broker.reading.listing import EntryListing
 from millstream_server.archive.broker.reading.sources import OpenSource
 from millstream_server.archive.broker.reading.watched_store import WatchedStore
-from millstream_server.archive.loader import ManifestLoader
 from millstream_server.archive.manifests.format import ObjectRef, encode
+from millstream_server.archive.manifests.loader import ManifestLoader
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.backup.format.manifest import Chunk, Gap, Manifest
-from millstream_server.backup.format.point import PartitionBackup, Point, TopicBackup
+from millstream_server.backup.format.manifest import BackupChunk, BackupGap, BackupManifest
+from millstream_server.backup.format.point import BackupPoint, PartitionBackup, TopicBackup
 from millstream_server.backup.points import publish_point, write_point
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.storage.model.aborted import AbortedTransaction
@@ -33,7 +33,7 @@ def chunk(start, end):
     totals = dict.fromkeys(
         ("size_bytes", "record_bytes", "max_timestamp_ms", "append_timestamp_ms", "oldest_ms"), 0
     )
-    return Chunk(
+    return BackupChunk(
         base_offset=start,
         end_offset=end,
         data=ObjectRef(NAME, 0, 0),
@@ -47,19 +47,23 @@ def chunk(start, end):
 async def replaced(context, interrupted=(), recopied_ms=None, **later):
     """Lose the chunk of offsets 10 to 19, and return the offsets that a later point serves."""
     store, offsets = MemoryStore(), {"start_offset": 0, "log_start_offset": 0, "end_offset": 40}
-    data = encode(Manifest(**offsets, **{"chunks": (chunk(0, 40),), "epochs": EPOCHS, **later}))
+    data = encode(
+        BackupManifest(**offsets, **{"chunks": (chunk(0, 40),), "epochs": EPOCHS, **later})
+    )
     await store.put(FOLDER.key(NAME), data)
     backup = PartitionBackup(
         partition=0, manifest=ObjectRef.of(NAME, data), recopied_ms=recopied_ms, **offsets
     )
     topic = TopicBackup(name="logs", topic_id=FOLDER.topic_id.hex(), partitions=(backup,))
-    point = Point(cluster_id="cluster", sequence=2, cut_ms=2_000, metadata=b"", topics=(topic,))
+    point = BackupPoint(
+        cluster_id="cluster", sequence=2, cut_ms=2_000, metadata=b"", topics=(topic,)
+    )
     ref = await write_point(store, FOLDER.root, point, Random(0))
     await publish_point(store, FOLDER.root, ref, point)
 
     watched = WatchedStore(context, store, ManifestLoader(store))
     spans = [chunk(0, 10), chunk(10, 20), chunk(20, 30)]
-    listing = Listing(
+    listing = EntryListing(
         LogKey(FOLDER.topic_id, 0),
         watched,
         FOLDER,
@@ -80,7 +84,7 @@ async def replaced(context, interrupted=(), recopied_ms=None, **later):
         ({}, 20),
         ({"epochs": (*EPOCHS, EpochStart(2, 15))}, 15),
         ({"interrupted": [AbortedTransaction(7, 12, 30)]}, 12),
-        ({"chunks": (chunk(0, 17),), "gaps": (Gap(base_offset=17, end_offset=40),)}, 17),
+        ({"chunks": (chunk(0, 17),), "gaps": (BackupGap(base_offset=17, end_offset=40),)}, 17),
         ({"recopied_ms": CUT_MS}, 20),
         ({"recopied_ms": CUT_MS + 1}, 10),
     ],

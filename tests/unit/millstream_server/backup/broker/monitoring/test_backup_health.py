@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.backups import BackupState
+from millstream_metadata.backup_state import BackupState
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
 from millstream_server.backup.broker.monitoring.health import (

@@ -6,7 +6,7 @@ import pytest
 
 from millstream.v1.backup_service_pb2 import BeginBackupResponse
 from millstream_server.archive.store.opening import open_store
-from millstream_server.backup.format.point import Point
+from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.points import publish_point, write_point
 from millstream_server.cli.commands.backups.client import update_continuous
 
@@ -25,7 +25,7 @@ class RecordingClient:
 
 async def url_with_point(folder, cut_ms):
     store = open_store(f"file://{folder}")
-    point = Point(cluster_id="cluster", sequence=1, cut_ms=cut_ms, metadata=b"", topics=())
+    point = BackupPoint(cluster_id="cluster", sequence=1, cut_ms=cut_ms, metadata=b"", topics=())
     await publish_point(store, ROOT, await write_point(store, ROOT, point, Random(0)), point)
     await store.close()
     return store.url

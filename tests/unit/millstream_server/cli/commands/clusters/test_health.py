@@ -6,7 +6,7 @@ from millstream import HealthFinding
 from millstream.testing import Cluster
 from millstream_server.cli.commands.clusters.health_assessment import Assessment, findings_of
 from millstream_server.cli.main import main
-from millstream_server.cluster.health_rules import Counts
+from millstream_server.cluster.health_rules import ClusterCounts
 from millstream_server.local_cluster import ReservedPorts
 from tests.waiting import wait_until
 
@@ -15,7 +15,7 @@ ADVICE = HealthFinding("WARNING", "node 2 needs attention", (2,), True, "OF_A_LA
 
 
 def assess(*findings, silent_ids=()):
-    return Assessment(findings_of(findings, silent_ids), Counts(1, 1, 1, 2, 0, 0)._asdict())
+    return Assessment(findings_of(findings, silent_ids), ClusterCounts(1, 1, 1, 2, 0, 0)._asdict())
 
 
 def test_a_healthy_cluster_is_summarized_by_its_counts():

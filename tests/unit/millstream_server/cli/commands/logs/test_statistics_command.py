@@ -7,8 +7,8 @@ import pytest
 from millstream import Producer, UnsupportedError, async_search_counts, search_counts
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
-from millstream_server.search import totals
-from millstream_server.search.search import Search
+from millstream_server.search.gather.search import Search
+from millstream_server.search.results.counts import merge as totals
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ import pytest
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import broker_head, frame, parse_header
+from millstream_server.cli.commands.nodes.segments.inspection import inspect_segment
+from millstream_server.cli.commands.nodes.segments.records import batch_records
 from millstream_server.cli.main import main
-from millstream_server.cli.segments.inspection import inspect_segment
-from millstream_server.cli.segments.records import batch_records
 from millstream_server.storage.batches.settled_batches import emptied
 from tests.fakes.transactional_logs import marker, transactional
 

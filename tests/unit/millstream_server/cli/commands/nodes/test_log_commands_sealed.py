@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.archive.manifests.names import Stem
+from millstream_server.archive.manifests.names import ObjectStem
 from millstream_server.cli.main import main
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.compacting import keyed_batch
@@ -154,7 +154,7 @@ def test_evicted_offsets_are_named_and_differ_from_a_missing_segment(run, log):
 
 def test_a_folder_of_an_archive_is_read_and_verified(run, paths, tmp_path):
     (folder := tmp_path / "partition=0").mkdir()
-    stem = Stem.new(1, 1, Random(1))
+    stem = ObjectStem.new(1, 1, Random(1))
     for path in map(Path, (paths.outline, paths.parquet, paths.index)):
         (folder / f"{stem}{path.suffix}").write_bytes(path.read_bytes())
     assert run(*RECORDS, str(folder)) == (0, "0=a 1=b 2=c 3=aborted 5=d ", "")

@@ -15,7 +15,7 @@ from millstream_server.cli.commands.logs.shipping.files.positions import (
 from millstream_server.cli.commands.logs.shipping.files.report import ShipReport
 from millstream_server.cli.commands.logs.shipping.options import ShipOptions
 from millstream_server.logs.entries.containers import Headers
-from millstream_server.logs.entries.reader import Entry
+from millstream_server.logs.entries.reader import TextEntry
 
 
 class EntrySink(Protocol):
@@ -25,7 +25,7 @@ class EntrySink(Protocol):
     record_bytes_max: int
 
     def send(
-        self, key: bytes, headers: Headers, entries: Sequence[Entry], done: Callable[[], None]
+        self, key: bytes, headers: Headers, entries: Sequence[TextEntry], done: Callable[[], None]
     ) -> None:
         """Call ``done`` once these entries and all earlier ones of the key are acknowledged."""
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from millstream_server.cli.invocation.output import Output
-from millstream_server.logs.entries.reader import Entry
+from millstream_server.logs.entries.reader import TextEntry
 
 _REMEMBERED_MAX = 100_000
 
@@ -51,7 +51,7 @@ class ShipReport:
         self.has_failed |= is_certain
         self._output.warn(f"millstream: {'gap' if is_certain else 'possible gap'}: {text}")
 
-    def add_times(self, entries: Sequence[Entry]) -> None:
+    def add_times(self, entries: Sequence[TextEntry]) -> None:
         """Widen the time range of the summary."""
         times = [*self._span_ms, *[entry.timestamp_ms for entry in entries]]
         self._span_ms = min(times), max(times)

@@ -18,7 +18,7 @@ from millstream import (
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.logs.entries.containers import Headers, headers_bytes
-from millstream_server.logs.entries.reader import Entry
+from millstream_server.logs.entries.reader import TextEntry
 
 _FOREVER = 2**53
 _RECORD_BYTES_DEFAULT = 1024 * 1024
@@ -78,7 +78,7 @@ class FileSender:
         return monotonic() - self._progressed_s if self._pending else 0.0
 
     def send(
-        self, key: bytes, headers: Headers, entries: Sequence[Entry], done: Callable[[], None]
+        self, key: bytes, headers: Headers, entries: Sequence[TextEntry], done: Callable[[], None]
     ) -> None:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
         assert self._producer is not None

@@ -32,7 +32,7 @@ from millstream_server.cli.commands.logs.shipping.files.positions import (
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
-from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
+from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.logs.line.split_lines import new_split_id
 
 _READ_BYTES = 256 * 1024
@@ -377,7 +377,9 @@ class FileSource:
             self._reader.cut_lines.take_over(self._predecessor._reader.cut_lines.open_lines)
         return self._reader
 
-    def _send(self, reader: EntryReader, entries: list[Entry], unfinished_bytes: int = 0) -> None:
+    def _send(
+        self, reader: EntryReader, entries: list[TextEntry], unfinished_bytes: int = 0
+    ) -> None:
         position = self.position
         context = self._context
         offset = reader.position
@@ -424,7 +426,7 @@ class FileSource:
             self._reader.cut_lines.drop_open_lines()
             self.finish()
 
-    def _report(self, reader: EntryReader, entries: list[Entry]) -> None:
+    def _report(self, reader: EntryReader, entries: list[TextEntry]) -> None:
         report = self._context.report
         name = self.position.name
         report.add_times(entries)

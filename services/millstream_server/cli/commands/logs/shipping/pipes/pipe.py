@@ -10,7 +10,7 @@ from millstream_server.cli.commands.logs.shipping.advice import time_advice
 from millstream_server.cli.commands.logs.shipping.pipes.spool_sender import SpoolSender
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
-from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
+from millstream_server.logs.entries.reader import QUIET_S, EntryReader, TextEntry
 from millstream_server.runtime.text.quantities import counted
 
 # The largest capacity of a pipe, so that one read empties it.
@@ -85,7 +85,7 @@ class PipeReader:
             self._sender.report_gap(f"cannot read the rest of {self.name}: {error}")
         self._send(self._reader.finish(now_ms()))
 
-    def _send(self, entries: list[Entry]) -> None:
+    def _send(self, entries: list[TextEntry]) -> None:
         self._sender.send(entries, self._headers)
         if not self._has_reported_times and (advice := time_advice(self.name, entries, now_ms())):
             self._has_reported_times = True

@@ -22,7 +22,7 @@ from millstream_server.cli.commands.logs.shipping.pipes.stop_signals import Stop
 from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.logs.entries.reader import Entry
+from millstream_server.logs.entries.reader import TextEntry
 from millstream_server.runtime.text.quantities import counted
 
 _SETTINGS = {"compression.type": "zstd", "tune.malloc": True, "delivery.timeout.ms": 2**53}
@@ -81,7 +81,7 @@ class SpoolSender:
                 "any lines that had not reached its spool are lost"
             )
 
-    def send(self, entries: Sequence[Entry], headers: Headers = ()) -> None:
+    def send(self, entries: Sequence[TextEntry], headers: Headers = ()) -> None:
         """Write entries to the spool. This blocks while the spool is full."""
         self._count += len(entries)
         if self._invocation.dry_run:
@@ -110,7 +110,7 @@ class SpoolSender:
         self.warn(reason)
         message = f"log lines may be missing here: {reason}"
         notice = {"level": "WARNING", "logger": "millstream.ship", "message": message}
-        self.send([Entry(json.dumps(notice).encode(), now_ms(), ())])
+        self.send([TextEntry(json.dumps(notice).encode(), now_ms(), ())])
 
     def report_spool_gaps(self) -> bool:
         """Report newly found corruption of the spool. Returns True if there was any."""

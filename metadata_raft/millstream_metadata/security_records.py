@@ -1,0 +1,157 @@
+"""Applies a ``ChangeSecurity`` command, and converts between the state and its messages.
+
+A snapshot stores the state as the command that builds it from an empty state.
+"""
+
+from collections.abc import Sized
+
+from millstream.v1 import security_service_pb2 as public
+from millstream_metadata.mappings import updated
+from millstream_metadata.security_state import (
+    Acl,
+    QuotaEntity,
+    ScramCredential,
+    SecurityState,
+    Token,
+)
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import metadata_command_pb2 as pb
+
+#: The limit for each kind of item. Every node holds all items in memory.
+ITEMS_MAX = 10_000
+
+
+def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
+    """Return the state after a change. Raises ServiceError if it has too many items."""
+    acls = state.acls
+    if change.acls or change.removed_acls:
+        acls = acls.difference(map(acl_of, change.removed_acls)).union(map(acl_of, change.acls))
+    after = SecurityState(
+        updated(
+            state.credentials,
+            [
+                (removed_credential.user, removed_credential.mechanism)
+                for removed_credential in change.removed_credentials
+            ],
+            {
+                (credential.user, credential.mechanism): _credential_of(credential)
+                for credential in change.credentials
+            },
+        ),
+        updated(
+            state.tokens,
+            change.removed_token_ids,
+            {token.token.token_id: _token_of(token) for token in change.tokens},
+        ),
+        acls,
+        updated(
+            state.quotas,
+            [
+                (entity_of(removed_quota.entity), removed_quota.key)
+                for removed_quota in change.removed_quotas
+            ],
+            {(entity_of(quota.entity), quota.key): quota.value for quota in change.quotas},
+        ),
+    )
+    _check_count("SCRAM credentials", after.credentials)
+    _check_count("API tokens", after.tokens)
+    _check_count("ACLs", after.acls)
+    _check_count("quota limits", after.quotas)
+    return after
+
+
+def snapshot_of(state: SecurityState) -> pb.ChangeSecurity:
+    """Return the change that builds this state. Equal states give equal messages."""
+    return pb.ChangeSecurity(
+        credentials=[
+            credential_record(*key, state.credentials[key]) for key in sorted(state.credentials)
+        ],
+        tokens=[token_record(state.tokens[token_id]) for token_id in sorted(state.tokens)],
+        acls=map(acl_message, sorted(state.acls)),
+        quotas=[
+            pb.QuotaRecord(entity=entity_message(entity), key=key, value=state.quotas[entity, key])
+            for entity, key in sorted(
+                state.quotas, key=lambda pair: (entity_order(pair[0]), pair[1])
+            )
+        ],
+    )
+
+
+def acl_of(message: public.Acl) -> Acl:
+    """Convert a message, without validating it."""
+    return Acl(*(getattr(message, name) for name in Acl._fields))
+
+
+def acl_message(acl: Acl) -> public.Acl:
+    """Convert an ACL to its message."""
+    return public.Acl(**acl._asdict())
+
+
+def entity_of(message: public.QuotaEntity) -> QuotaEntity:
+    """Convert a message, without validating it."""
+    return QuotaEntity(
+        message.user if message.HasField("user") else None,
+        message.client_id if message.HasField("client_id") else None,
+    )
+
+
+def entity_message(entity: QuotaEntity) -> public.QuotaEntity:
+    """Convert an entity to its message."""
+    return public.QuotaEntity(user=entity.user, client_id=entity.client_id)
+
+
+def entity_order(entity: QuotaEntity) -> tuple[bool, str, bool, str]:
+    """Return the sort key of an entity. Users come before client ids."""
+    user, client_id = entity
+    return user is None, user or "", client_id is not None, client_id or ""
+
+
+def credential_record(
+    user: str, mechanism: public.ScramMechanism.ValueType, credential: ScramCredential
+) -> pb.ScramCredentialRecord:
+    """Convert a credential to its stored form."""
+    return pb.ScramCredentialRecord(
+        user=user,
+        mechanism=mechanism,
+        iterations=credential.iterations,
+        salt=credential.salt,
+        stored_key=credential.stored_key,
+        server_key=credential.server_key,
+    )
+
+
+def token_message(token: Token) -> public.Token:
+    """Return the public fields of a token."""
+    return public.Token(
+        token_id=token.token_id,
+        user=token.user,
+        description=token.description,
+        created_at_ms=token.created_at_ms,
+        expires_at_ms=token.expires_at_ms,
+    )
+
+
+def token_record(token: Token) -> pb.TokenRecord:
+    """Convert a token to its stored form."""
+    return pb.TokenRecord(token=token_message(token), secret_hash=token.secret_hash)
+
+
+def _credential_of(record: pb.ScramCredentialRecord) -> ScramCredential:
+    return ScramCredential(record.iterations, record.salt, record.stored_key, record.server_key)
+
+
+def _token_of(record: pb.TokenRecord) -> Token:
+    token = record.token
+    return Token(
+        token.token_id,
+        token.user,
+        token.description,
+        token.created_at_ms,
+        token.expires_at_ms,
+        record.secret_hash,
+    )
+
+
+def _check_count(kind: str, items: Sized) -> None:
+    if len(items) > ITEMS_MAX:
+        raise ServiceError(Reason.INVALID_REQUEST, f"a cluster can have at most {ITEMS_MAX} {kind}")

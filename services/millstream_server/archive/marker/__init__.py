@@ -1,0 +1,1 @@
+"""The marker, which binds a cluster to its archive, and a broker's checks of it."""

@@ -1,0 +1,1 @@
+"""The decisions that turn a query into the offsets to erase. These modules are pure."""

@@ -1,0 +1,158 @@
+"""Checks the request for an erasure, and sums up the scans of its partitions."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from operator import attrgetter
+
+from millstream.v1 import erasure_service_pb2 as pb
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.broker_erasure_service_pb2 import (
+    DescribeErasingResponse,
+    FindMatchesResponse,
+)
+from millstream_server.erasure.offsets import PartitionId, is_set_aside_id
+from millstream_server.erasure.planning.samples import SAMPLES_MAX
+from millstream_server.erasure.planning.selection import TargetTopic
+from millstream_server.erasure.wire import record_count
+from millstream_server.search.language.erasure_query import has_vacuous_term
+from millstream_server.search.language.parser import QueryError, hints_about, parse_query
+from millstream_server.storage.model.offset_ranges import OffsetRange
+
+
+def check_request(wanted: pb.PlanErasureRequest) -> list[str]:
+    """Return the warnings about a valid query. The parser's errors and hints are not passed on,
+    because they quote the query, and may end up in logs."""
+    try:
+        term = parse_query(wanted.query)
+    except QueryError as error:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"the query is invalid at character {error.position + 1}; put literal text in double "
+            "quotes, or pass the query to `millstream search` for an explanation",
+        ) from None
+    if term is None:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "the query is empty; to delete all records, use `millstream topic trim`",
+        )
+    if has_vacuous_term(wanted.query):
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "a term of the query is empty or matches every line, so nothing was erased; check for "
+            "an unset variable, or use `millstream topic trim` to delete all records",
+        )
+    has_range = wanted.HasField("since_ms") and wanted.HasField("until_ms")
+    if has_range and wanted.since_ms >= wanted.until_ms:
+        raise ServiceError(Reason.INVALID_REQUEST, "until_ms must be later than since_ms")
+    if not hints_about(wanted.query):
+        return []
+    return [
+        "a part of the query looks like another tool's syntax, and may match other lines than you "
+        "expect; pass the query to `millstream search` for an explanation"
+    ]
+
+
+def add_matches(
+    summary: pb.ErasurePlan, topic: str, found: FindMatchesResponse, *, anywhere: bool
+) -> None:
+    """Add a partition's matches to a plan. Raises ServiceError if its leader ignored the reach.
+
+    A broker of version 0.4.0 ignores ``anywhere``, and returns no count of further records. The
+    missing count makes both the planning broker and the command reject the plan. ``Erase`` repeats
+    the field, so that an older broker rejects it for any client.
+    """
+    if not found.HasField("further_record_count"):
+        if anywhere:
+            raise ServiceError(
+                Reason.UNSUPPORTED,
+                f"a leader of {topic} runs version 0.4.0, which lacks --anywhere, so nothing was "
+                "erased; upgrade all brokers first",
+            )
+        summary.ClearField("further_record_count")
+    elif summary.HasField("further_record_count"):
+        summary.further_record_count += found.further_record_count
+    summary.record_counts[topic] += record_count(found.records)
+    summary.samples.extend(found.samples[: SAMPLES_MAX - len(summary.samples)])
+    summary.warnings.extend(
+        f"the set-aside objects that {url} lists cannot be scanned, and may have the text; delete "
+        "that list and erase again, which deletes the objects"
+        for url in found.unscanned_lists
+    )
+    summary.set_aside_folders.extend(found.abandoned_objects)
+    lost = (
+        f"the continuous backup has records that a log of {topic} has lost, which are not scanned "
+        f"and may have the text; save them with `millstream restore --topic {topic} --as NAME` if "
+        "you need them, discard them with `millstream backup --force`, and erase from NAME too"
+    )
+    if found.has_lost_records and lost not in summary.warnings:
+        summary.warnings.append(lost)
+
+
+def check_set_aside_support(
+    records: pb.ErasedRecords, brokers: Iterable[DescribeErasingResponse | None]
+) -> None:
+    """Raise ServiceError if a running broker would ignore some of the records."""
+    is_needed = any(is_set_aside_id(runs.topic_id) for runs in records.runs)
+    if is_needed and not all(each.erases_set_aside_records for each in brokers if each):
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            "set-aside segments have matches that version 0.4.0 cannot erase, so nothing was "
+            "erased; upgrade all brokers first",
+        )
+
+
+def backup_warnings(summary: pb.ErasurePlan, image: Image, unrecorded_url: str) -> list[str]:
+    """Name the backups that may have matches which the cluster lacks. If anything matches, the
+    erasure's status names the separate backups instead."""
+    warnings = []
+    if unrecorded_url:
+        warnings.append(
+            "the archive has a backup that this cluster has no record of, which is not scanned and "
+            f"may have the text; restore what you need from it, delete {unrecorded_url}, run "
+            "`millstream backup`, and erase again"
+        )
+    if not any(summary.record_counts.values()):
+        warnings += (
+            f"the separate backup {url} is not scanned, and after a rollback it may have records "
+            f"that the cluster lacks; `millstream backup {url}` checks this, and names the remedy"
+            for url in sorted(image.backups.destinations)
+        )
+    return warnings
+
+
+def without_dropped(
+    records: pb.ErasedRecords, earlier: Iterable[pb.UnscannedRange]
+) -> pb.ErasedRecords:
+    """Return the unscanned ranges that earlier erasures have not dropped completely. A deleted
+    offset is never written again, so leader epochs do not matter."""
+    dropped: defaultdict[PartitionId, list[OffsetRange]] = defaultdict(list)
+    for each in earlier:
+        dropped[each.topic_id, each.partition].append(
+            OffsetRange(each.start_offset, each.end_offset)
+        )
+    remaining = pb.ErasedRecords()
+    for each in records.unscanned:
+        offset = each.start_offset
+        for part in sorted(dropped[each.topic_id, each.partition], key=attrgetter("start")):
+            if part.start <= offset:
+                offset = max(offset, part.stop)
+        if offset < each.end_offset:
+            remaining.unscanned.append(each)
+    return remaining
+
+
+def unscanned_topics(
+    records: pb.ErasedRecords,
+    targets: Sequence[TargetTopic],
+    entries: Collection[str],
+    image: Image,
+) -> list[str]:
+    """Return the topics whose unscanned records are worth an erasure with no match. Without a
+    separate backup, these are only the deleted topics that the user named: their files may still be
+    on a disk."""
+    ids = {each.topic_id for each in records.unscanned}
+    names = {target.name for target in targets if target.topic_id in ids}
+    if not image.backups.destinations:
+        names = names.intersection(entries).difference(image.topic_ids)
+    return sorted(names)

@@ -1,1 +1,0 @@
-"""The decisions of erasures. These modules are pure."""

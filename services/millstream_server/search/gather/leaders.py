@@ -1,0 +1,165 @@
+"""Calls the leader of a partition for a search, on this broker or on another."""
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeVar
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.runtime.rpc.account import SEARCH_TIME
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.transport.client_tasks import start_subtask
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.older_versions.messages_0_4 import ask_leader
+
+_Response = TypeVar("_Response")
+
+# After any other error, a new leader or a second attempt may succeed.
+_FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
+_RETRY_S = 0.05
+_RANGES_TIMEOUT_S = 2.0
+# After a leader has failed to reach the archive, a search skips its archived chunks for this long,
+# instead of waiting for each of them. Alerts schedule their own retries.
+_OUTAGE_MS = 30_000
+
+
+class Leaders:
+    """Makes the calls of one search."""
+
+    def __init__(self, context: SearchContext, caller: Caller) -> None:
+        self._context = context
+        self._routing = context.routing
+        self._caller = caller
+        self._failover_ms = context.failover_ms
+        # For each leader, until when its archive counts as unavailable, and why.
+        self._outages: dict[int, tuple[int, str]] = {}
+
+    def count(self, ranges: Sequence[PartitionRange]) -> int:
+        """Return the number of brokers that lead these partitions."""
+        states = (
+            self._routing.image.partition(partition.topic_id, partition.number)
+            for partition in ranges
+        )
+        return len({state.leader_id for state in states if state is not None})
+
+    async def log_ranges(
+        self, ranges: Sequence[PartitionRange], *, wait: bool
+    ) -> dict[PartitionRange, pb.LogRange]:
+        """Return the readable offsets or the error of each partition. With ``wait``, retry the
+        errors for as long as a failover may take."""
+        found: dict[PartitionRange, pb.LogRange] = {}
+        deadline_ms = self._deadline_ms()
+        while True:
+            by_leader: dict[int, list[PartitionRange]] = {}
+            for partition in ranges:
+                try:
+                    by_leader.setdefault(self._leader(partition), []).append(partition)
+                except ServiceError as error:
+                    found[partition] = _failed(error)
+            calls = [start_subtask(self._ranges_at(*led)) for led in by_leader.items()]
+            for results in await asyncio.gather(*calls):
+                found.update(results)
+            ranges = [
+                partition
+                for partition in ranges
+                if found[partition].error
+                and self._is_retriable(partition, Reason.of_number(found[partition].error))
+            ]
+            if not (ranges and wait) or self._context.clock.monotonic_ms() > deadline_ms:
+                return found
+            await asyncio.sleep(_RETRY_S)
+
+    async def search_chunk(
+        self, partition: PartitionRange, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        """Search a chunk. Retries for as long as a failover may take, and then raises
+        ServiceError."""
+        deadline_ms = None
+        account = self._caller.account
+        await account.wait((SEARCH_TIME,))
+        while True:
+            try:
+                response = await self._search_once(partition, request)
+                account.charge(SEARCH_TIME, response.worker_us / 1e6)
+                return response
+            except ServiceError as error:
+                deadline_ms = deadline_ms or self._deadline_ms()
+                is_late = self._context.clock.monotonic_ms() > deadline_ms
+                if is_late:  # The other partitions of a lost broker need not wait as long again.
+                    self._failover_ms = self._context.failover_ms // 10
+                if is_late or not self._is_retriable(partition, error.reason):
+                    raise
+            await asyncio.sleep(_RETRY_S)
+
+    async def _search_once(
+        self, partition: PartitionRange, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        leader = self._leader(partition)
+        now_ms = self._context.clock.monotonic_ms
+        if request.is_archived and leader in self._outages:
+            until_ms, failure = self._outages[leader]
+            if now_ms() < until_ms:
+                return pb.SearchSpanResponse(archive_failure=failure)
+        response = await self._search_at(leader, request)
+        if response.archive_failure and not (request.HasField("standing") or request.is_urgent):
+            self._outages[leader] = now_ms() + _OUTAGE_MS, response.archive_failure
+        return response
+
+    async def _search_at(self, leader: int, request: pb.SearchSpanRequest) -> pb.SearchSpanResponse:
+        if leader == self._routing.node_id:
+            return await self._context.local.search_span(request, self._caller)
+        image = self._routing.image
+        method = self._context.stub(image, leader).SearchSpan
+        send = functools.partial(
+            self._forward, leader, method, timeout_s=self._context.forward_timeout_ms / 1000
+        )
+        call = ask_leader(send, request, image.metadata_version)
+        return await unless_fenced(call, leader, lambda: self._routing.image)
+
+    async def _ranges_at(
+        self, leader: int, ranges: list[PartitionRange]
+    ) -> dict[PartitionRange, pb.LogRange]:
+        request = pb.GetLogRangesRequest()
+        for partition in ranges:
+            request.partitions.add(topic_id=partition.topic_id, partition=partition.number)
+        try:
+            if leader == self._routing.node_id:
+                response = await self._context.local.get_log_ranges(request, self._caller)
+            else:
+                method = self._context.stub(self._routing.image, leader).GetLogRanges
+                response = await self._forward(leader, method, request, _RANGES_TIMEOUT_S)
+        except ServiceError as error:
+            return dict.fromkeys(ranges, _failed(error))
+        return dict(zip(ranges, response.ranges, strict=True))
+
+    async def _forward(
+        self,
+        leader: int,
+        method: Callable[..., Awaitable[_Response]],
+        request: Any,
+        timeout_s: float,
+    ) -> _Response:
+        """Call a leader. Raises ServiceError, which is UNSUPPORTED if the leader is too old."""
+        message = f"node {leader} must be upgraded before its partitions can be searched"
+        return await forward(method, request, self._caller, timeout_s, if_unimplemented=message)
+
+    def _leader(self, partition: PartitionRange) -> int:
+        topic = self._routing.image.topics.get(partition.topic_id)
+        if topic is None:
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
+        return self._routing.leader(topic, partition.number)
+
+    def _is_retriable(self, partition: PartitionRange, reason: Reason) -> bool:
+        exists = self._routing.image.partition(partition.topic_id, partition.number) is not None
+        return exists and reason not in _FINAL
+
+    def _deadline_ms(self) -> int:
+        return self._context.clock.monotonic_ms() + self._failover_ms
+
+
+def _failed(error: ServiceError) -> pb.LogRange:
+    return pb.LogRange(error=error.reason.number, message=error.message)

@@ -1,0 +1,417 @@
+"""Runs one search on the broker that received the call.
+
+A search works in *rounds*. A round fixes the end offset of each partition, and returns the hits
+below those offsets in order. The first round covers the stored records. A search that follows new
+records then starts another round several times a second.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from contextlib import aclosing
+
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import FINE_ORDER_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.runtime.transport.client_tasks import start_subtask
+from millstream_server.search.gather.context import SearchContext
+from millstream_server.search.gather.diagnosis import FieldDiagnosis
+from millstream_server.search.gather.leaders import Leaders
+from millstream_server.search.gather.memory import MergeMemory, size_factor
+from millstream_server.search.gather.merge import HitMerge, HitPage, QueuedChunk
+from millstream_server.search.gather.no_hits import NoHitsDiagnosis
+from millstream_server.search.gather.position import PartitionRange, SearchPosition
+from millstream_server.search.gather.scope import Scope
+from millstream_server.search.language.foreign_syntax import Hint
+from millstream_server.search.language.parser import has_exact_terms, parse_query
+from millstream_server.search.older_versions.leaders_0_3 import interpret_hits, reject_old_scan
+from millstream_server.search.results.aggregation import Aggregation
+from millstream_server.search.results.counts.merge import CountTotals
+from millstream_server.search.results.hits import HitSelection
+
+_Responses = AsyncGenerator[search_pb.SearchResponse, None]
+
+# The limits for the hits of one scan and of one response. They keep each step of the event loop
+# short.
+_HITS_MAX = 1000
+_PAGE_BYTES_MAX = 256 * 1024
+_SCANS_PER_LEADER = 4
+_SCANS_MAX = 32
+# The scan of an archived chunk mostly waits for downloads, so it counts as this part of a scan.
+_ARCHIVED_LOAD = 1 / 4
+_PROGRESS_MS = 200
+# Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
+# per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
+_PARTITIONS_PER_GATHER_MS = 10
+# The pause between rounds. It grows with the partitions, since each round asks about all of them.
+_PAUSE_S = 0.1
+_PAUSE_PER_PARTITION_S = 0.0005
+# While following, a quiet search responds this often.
+_HEARTBEAT_MS = 5000
+_NO_LIMIT = 1 << 64
+
+
+class Search:
+    """One call of `Search`."""
+
+    def __init__(
+        self,
+        context: SearchContext,
+        leaders: Leaders,
+        memory: MergeMemory,
+        request: search_pb.SearchRequest,
+        scope: Scope,
+        position: SearchPosition,
+        hints: Sequence[Hint],
+        aggregation: Aggregation | None = None,
+        check_permissions: Callable[[Image], list[str]] = lambda image: [],
+        logql: str | None = None,
+    ) -> None:
+        """``check_permissions`` returns the warnings about the topics that ACLs hide. ``logql`` is
+        the filter of a request without a query."""
+        self._context = context
+        self._now_ms = context.clock.monotonic_ms
+        self._leaders = leaders
+        self._memory = memory
+        self._request = request
+        self._scope = scope
+        self._position = position
+        self._logql = logql
+        if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
+            position.sort_by_nanos = (
+                logql is not None or context.routing.image.metadata_version >= FINE_ORDER_VERSION
+            )
+        self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
+        self._totals = CountTotals(request.count, context.memory_bytes)
+        self._result_warnings: list[str] = []
+        own_kind = self._totals if request.HasField("count") else HitSelection(request)
+        self._aggregation: Aggregation = aggregation or own_kind
+        self._needs_new_leaders = (
+            aggregation is not None
+            or bool(request.count.statistics)
+            or has_exact_terms(request.query)
+        )
+        self._diagnosis = FieldDiagnosis(parse_query(request.query), request.count)
+        # The part of a search before its cursor may have had hits.
+        self._no_hits = NoHitsDiagnosis("" if request.cursor else request.query)
+        self._hints = hints
+        self._check_permissions = check_permissions
+        self._permission_warnings = check_permissions(context.routing.image)
+        # The current round covers stored records, to which the start time and the order apply.
+        self._in_stored = True
+        self._merge = HitMerge([], newest_first=False, memory_bytes=0)
+        self._earlier_bytes = 0
+        self._responded_ms = self._now_ms()
+
+    async def responses(self) -> _Responses:
+        """Yield the responses. Raises ServiceError."""
+        if not self._position.following:
+            async with aclosing(self._search_stored()) as responses:
+                async for response in responses:
+                    yield response
+        if self._request.follow:
+            async with aclosing(self._follow()) as responses:
+                async for response in responses:
+                    yield response
+
+    async def _search_stored(self) -> _Responses:
+        offsets = self._request.offsets if self._request.HasField("offsets") else None
+        if offsets is not None:
+            self._position.skip_other_partitions(offsets.partition)
+        unfinished = [partition for partition in self._position.ranges if not partition.is_done]
+        for partition, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
+            if found.error:
+                partition.fail(_error_in(found))
+            if found.error and (partition.end_offset is not None or not found.end_offset):
+                continue
+            if (
+                partition.failure is not None
+            ):  # Search the visible records, though there may be more.
+                partition.loss = None if self._request.follow else partition.failure
+                partition.recover()
+            partition.extend(found)
+            if offsets is not None:
+                partition.narrow(offsets.start_offset, offsets.end_offset)
+            partition.finish_if_before(self._position.since_ms)
+        async with aclosing(self._stored_rounds(unfinished)) as responses:
+            async for response in responses:
+                yield response
+        is_complete = self._merge.is_done and not self._failures()
+        # A search that continues from a cursor knows nothing about the lines before it.
+        self._diagnosis.conclude(is_complete=is_complete and not self._request.cursor)
+        self._no_hits.conclude(is_complete=is_complete)
+        for counts in self._totals.pieces():
+            if counts:
+                yield self._response(counts=counts)
+            await asyncio.sleep(0)
+        self._result_warnings += self._totals.warnings(self._diagnosis.explained_fields)
+        yield self._response()
+
+    async def _stored_rounds(self, ranges: Sequence[PartitionRange]) -> _Responses:
+        """Search the stored records, and the same offsets again if a count needs that."""
+        start_offsets = [partition.start_offset for partition in ranges]
+        while True:
+            async with aclosing(self._round(ranges, stored=True)) as responses:
+                async for response in responses:
+                    yield response
+            if not self._totals.needs_second_scan:
+                return
+            for _ in self._totals.begin_second_scan():
+                await asyncio.sleep(0)
+            for partition, start_offset in zip(ranges, start_offsets, strict=True):
+                partition.start_offset = start_offset
+
+    async def _follow(self) -> _Responses:
+        position = self._position
+        self._hits_left = _NO_LIMIT
+        if not position.following:
+            position.begin_following(self._request)
+        image: Image | None = None
+        reported = None
+        while True:
+            if image is not self._context.routing.image:
+                image = self._context.routing.image
+                position.add(self._scope.topics(image))
+                self._permission_warnings = self._check_permissions(image)
+            for partition, found in (
+                await self._leaders.log_ranges(position.ranges, wait=False)
+            ).items():
+                if found.error:
+                    partition.fail_for_now(_error_in(found), self._now_ms())
+                else:
+                    partition.recover()
+                    partition.extend(found)
+            for stored in (True, False):
+                ranges = [
+                    partition for partition in position.ranges if partition.is_stored == stored
+                ]
+                async with aclosing(self._round(ranges, stored=stored)) as responses:
+                    async for response in responses:
+                        yield response
+            failures = [
+                (failure.topic, failure.partition, failure.error, failure.permanent)
+                for failure in self._failures()
+            ]
+            self._diagnosis.conclude(is_complete=False, is_following=True)
+            problems = failures, self._diagnosis.warnings, self._permission_warnings
+            if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
+                reported = problems
+                yield self._response()
+            # Each loss and each deleted topic has now been reported.
+            position.ranges = [
+                partition for partition in position.ranges if partition.topic_id in image.topics
+            ]
+            for partition in position.ranges:
+                partition.loss = None
+            await asyncio.sleep(_PAUSE_S + _PAUSE_PER_PARTITION_S * len(position.ranges))
+
+    async def _round(self, ranges: Sequence[PartitionRange], *, stored: bool) -> _Responses:
+        """Search the ranges that can be searched, as stored records or as new records."""
+        self._in_stored = stored
+        ranges = [
+            partition for partition in ranges if partition.failure is None and not partition.is_done
+        ]
+        self._earlier_bytes += self._merge.searched_bytes
+        scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
+        with self._memory.granted(len(ranges)) as memory_bytes:
+            self._merge = HitMerge(
+                ranges,
+                newest_first=self._is_backwards,
+                memory_bytes=memory_bytes,
+                sort_by_nanos=self._position.sort_by_nanos,
+            )
+            async with aclosing(self._run_merge(scans_max)) as responses:
+                async for response in responses:
+                    yield response
+
+    async def _run_merge(self, scans_max: int) -> _Responses:
+        merge = self._merge
+        scans: dict[asyncio.Task[pb.SearchSpanResponse], QueuedChunk] = {}
+        if not self._position.following:
+            yield self._response()
+        gather_ms = min(_PROGRESS_MS, len(self._position.ranges) // _PARTITIONS_PER_GATHER_MS)
+        quiet_ms = _HEARTBEAT_MS if self._position.following else _PROGRESS_MS
+        page = self._new_page()
+        try:
+            while self._hits_left and not merge.is_done:
+                for scan in [scan for scan in scans if scan.done()]:
+                    await self._take_result(scans.pop(scan), scan)
+                merge.take(page)
+                needs_hits = len(page.hits) < self._hits_left
+                needs_few_hits = self._hits_left - len(page.hits) <= _HITS_MAX
+                while (
+                    needs_hits
+                    and _load(scans.values()) < scans_max
+                    and (chunk := merge.next_chunk(needs_few_hits=needs_few_hits))
+                ):
+                    scans[start_subtask(self._scan(chunk))] = chunk
+                due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)
+                wait_ms = due_ms - self._now_ms()
+                if page.is_full or wait_ms <= 0 or (page.hits and merge.is_done):
+                    self._hits_left -= len(page.hits)
+                    yield self._response(hits=page.hits)
+                    page = self._new_page()
+                    await asyncio.sleep(0)
+                elif scans:
+                    await asyncio.wait(
+                        scans, timeout=wait_ms / 1000, return_when=asyncio.FIRST_COMPLETED
+                    )
+        finally:
+            for scan in scans:
+                scan.cancel()
+            await asyncio.gather(*scans, return_exceptions=True)
+
+    def _new_page(self) -> HitPage:
+        # A larger cursor is spread over more hits.
+        factor = size_factor(len(self._position.ranges))
+        return HitPage(min(self._hits_left, factor * _HITS_MAX), factor * _PAGE_BYTES_MAX)
+
+    @property
+    def _is_backwards(self) -> bool:
+        return self._request.newest_first and self._in_stored
+
+    async def _scan(self, chunk: QueuedChunk) -> pb.SearchSpanResponse:
+        position = self._position
+        partition = self._merge.range_of(chunk)
+        request = pb.SearchSpanRequest(
+            topic_id=partition.topic_id,
+            topic=partition.topic,
+            partition=partition.number,
+            start_offset=chunk.start_offset,
+            end_offset=chunk.end_offset,
+            is_archived=chunk.is_archived,
+            since_ms=position.since_ms if self._in_stored else None,
+            until_ms=position.until_ms,
+            newest_first=self._is_backwards,
+            hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
+            needs_few_hits=self._hits_left <= _HITS_MAX,
+            bytes_max=self._merge.share_bytes(chunk),
+            sort_by_nanos=position.sort_by_nanos,
+        )
+        if self._logql is None:
+            request.query = self._request.query
+        else:
+            request.logql = self._logql
+        if partition.after is not None:
+            request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
+        self._aggregation.ask(request)
+        self._diagnosis.ask(partition.topic, request.probes)
+        self._no_hits.ask(request.probes)
+        response = await self._leaders.search_chunk(partition, request)
+        if self._needs_new_leaders:
+            reject_old_scan(response)
+        self._diagnosis.take(partition.topic, request.probes, response)
+        self._no_hits.take(response)
+        if request.hits.interpret:
+            for _ in interpret_hits(response.hits):
+                await asyncio.sleep(0)
+        return response
+
+    async def _take_result(
+        self, chunk: QueuedChunk, scan: asyncio.Task[pb.SearchSpanResponse]
+    ) -> None:
+        partition = self._merge.range_of(chunk)
+        try:
+            response = scan.result()
+        except ServiceError as error:
+            partition.fail(error)
+            self._merge.failed(chunk)
+            return
+        if response.archive_failure:
+            # New records must not wait for the archive, and a count has no cursor.
+            resumable = not (self._request.follow or self._request.HasField("count"))
+            failure = ServiceError(Reason.UNAVAILABLE, response.archive_failure)
+            self._merge.skipped(chunk, failure, resumable=resumable)
+            return
+        if response.error:
+            partition.loss = _error_in(response)
+        for _ in self._aggregation.add(response):
+            await asyncio.sleep(0)
+        self._merge.scanned(chunk, response)
+
+    def _failures(self) -> list[search_pb.SearchFailure]:
+        position = self._position
+        failures = [
+            _failure_of(partition, denial, permanent=False)
+            for partition, denial in position.withheld.items()
+        ]
+        topics = self._context.routing.image.topics
+        for partition in position.ranges:
+            is_deleted = partition.topic_id not in topics
+            failure = partition.failure if partition.is_unavailable or is_deleted else None
+            if failure is not None:
+                failures.append(_failure_of(partition, failure, permanent=is_deleted))
+            if partition.loss is not None and (failure is None or position.following):
+                failures.append(_failure_of(partition, partition.loss, permanent=True))
+        return failures
+
+    def _response(
+        self,
+        hits: Sequence[search_pb.SearchHit] = (),
+        counts: Sequence[search_pb.SearchCount] = (),
+    ) -> search_pb.SearchResponse:
+        merge = self._merge
+        position = self._position
+        is_counting = self._request.HasField("count")
+        if not (is_counting or position.following):
+            merge.note_progress()
+        warnings = self._permission_warnings + self._diagnosis.warnings + self._result_warnings
+        progress = search_pb.SearchProgress(
+            partitions_total=len(position.ranges),
+            partitions_done=sum(
+                partition.is_done and not partition.loss for partition in position.ranges
+            ),
+            bytes_searched=self._earlier_bytes + merge.searched_bytes,
+            bytes_remaining=merge.remaining_bytes,
+            reached_ms=None if is_counting or position.following else merge.reached_ms,
+            failures=self._failures(),
+            following=position.following,
+            limit_reached=not self._hits_left and not merge.is_done,
+            since_ms=position.since_ms,
+            until_ms=position.until_ms,
+            hints=[*(hint.text for hint in self._hints), *self._no_hits.hints, *warnings],
+            warnings=warnings,
+            cut=self._totals.cut,
+            supports_statistics=True,
+            negated_hints=[hint.text for hint in self._hints if hint.is_negated],
+            transaction_hints=_transaction_hints(position.ranges),
+        )
+        cursor = b"" if is_counting else position.to_cursor(self._request)
+        self._responded_ms = self._now_ms()
+        return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
+
+
+def _load(chunks: Iterable[QueuedChunk]) -> float:
+    return sum(_ARCHIVED_LOAD if chunk.is_archived else 1 for chunk in chunks)
+
+
+def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
+    """Return a hint if open transactions hide records. That is not a failure, because a partition
+    with transactional producers has an open transaction most of the time."""
+    hidden = [partition for partition in ranges if partition.has_open_transaction]
+    if not hidden:
+        return []
+    where = f"{hidden[0].topic}:{hidden[0].number}"
+    if len(hidden) > 1:
+        where = f"{len(hidden)} partitions, such as {where},"
+    return [
+        f"The newest lines of {where} are hidden until an open transaction commits or aborts. "
+        f"See `millstream transaction list --topic {hidden[0].topic}`."
+    ]
+
+
+def _failure_of(
+    partition: PartitionRange, error: ServiceError, *, permanent: bool
+) -> search_pb.SearchFailure:
+    return search_pb.SearchFailure(
+        topic=partition.topic,
+        partition=partition.number,
+        error=error.reason.number,
+        message=error.message,
+        permanent=permanent,
+    )
+
+
+def _error_in(result: pb.LogRange | pb.SearchSpanResponse) -> ServiceError:
+    return ServiceError(Reason.of_number(result.error), result.message)

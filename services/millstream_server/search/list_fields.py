@@ -1,0 +1,76 @@
+"""Runs one call of `ListFields` on the broker that received it."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from millstream.v1 import search_fields_pb2 as fields_pb
+from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.results.fields.merge import FieldTotals
+from millstream_server.search.results.fields.tallying.members import NAME_LENGTH_MAX
+from millstream_server.search.service import Searches
+
+_TOP_MAX = 1000
+_NAMED_FIELDS_MAX = 100
+_PART_LENGTH_MAX = 1000
+# A provisional list is sent whenever the number of lines has grown by this factor.
+_PROVISIONAL_GROWTH = 1.25
+
+
+async def list_fields(
+    searches: Searches, request: fields_pb.ListFieldsRequest, caller: Caller
+) -> AsyncGenerator[pb.ListFieldsResponse, None]:
+    """Yield the responses. Raises ServiceError."""
+    problem = _problem_with(request)
+    if problem:
+        raise ServiceError(Reason.INVALID_REQUEST, problem)
+    search = pb.SearchRequest(
+        topics=request.topics,
+        query=request.query,
+        since=request.since,
+        until=request.until,
+        newest_first=request.provisional,
+        count=pb.SearchCounting(),
+    )
+    listed_lines = 0
+    progress = pb.SearchProgress()
+    with searches.admitted():
+        for with_prefixes in (False, True):
+            totals = FieldTotals(request, with_prefixes=with_prefixes)
+            async with aclosing(searches.run(search, caller, totals)) as responses:
+                async for response in responses:
+                    if totals.needs_prefixes:
+                        break
+                    progress = response.progress
+                    has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
+                    if request.provisional and has_grown and progress.bytes_remaining:
+                        listed_lines = totals.total_lines
+                        yield await _with_list(totals, progress, provisional=True)
+                    else:
+                        yield pb.ListFieldsResponse(progress=progress)
+            if not totals.needs_prefixes:
+                break
+        yield await _with_list(totals, progress, provisional=False)
+
+
+async def _with_list(
+    totals: FieldTotals, progress: pb.SearchProgress, *, provisional: bool
+) -> pb.ListFieldsResponse:
+    result = fields_pb.FieldList(provisional=provisional)
+    for _ in totals.write(result):
+        await asyncio.sleep(0)
+    return pb.ListFieldsResponse(list=result, progress=progress)
+
+
+def _problem_with(request: fields_pb.ListFieldsRequest) -> str | None:
+    if request.top > _TOP_MAX:
+        return f"top: at most {_TOP_MAX} values of a field can be listed"
+    if len(request.fields) > _NAMED_FIELDS_MAX:
+        return f"fields: at most {_NAMED_FIELDS_MAX} fields can be named"
+    if not all(0 < len(name) <= NAME_LENGTH_MAX for name in request.fields):
+        return f"fields: a field name has 1 to {NAME_LENGTH_MAX} characters"
+    if len(request.value_contains) > _PART_LENGTH_MAX:
+        return f"value_contains: the text has at most {_PART_LENGTH_MAX} characters"
+    return None

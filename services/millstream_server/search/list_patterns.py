@@ -1,0 +1,51 @@
+"""Serves `ListPatterns`."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.search.results.patterns.merge import PatternListing
+from millstream_server.search.service import Searches
+
+_PROGRESS_MS = 1000
+
+
+async def list_patterns(
+    searches: Searches, request: ListPatternsRequest, caller: Caller
+) -> AsyncGenerator[pb.ListPatternsResponse, None]:
+    """Yield the progress, and then the patterns. Raises ServiceError."""
+    with searches.admitted() as context:
+        listing = PatternListing(request, context.clock.wall_ms(), context.memory_bytes)
+        progress = pb.SearchProgress()
+        async with aclosing(searches.run(listing.search, caller, listing)) as responses:
+            async for response in responses:
+                progress = response.progress
+                yield pb.ListPatternsResponse(progress=progress)
+        # The hits of a query do not show for how long the topics were free of them. After a
+        # failure, they must suffice, because each search would wait for the same partition.
+        if request.new_since and request.query and not progress.failures:
+            for newest_first in (False, True):
+                edge = pb.SearchRequest(
+                    topics=request.topics,
+                    since=request.since,
+                    until=request.until,
+                    newest_first=newest_first,
+                    limit=1,
+                )
+                async with aclosing(searches.run(edge, caller)) as responses:
+                    async for response in responses:
+                        listing.note_lines_at(*(hit.record.timestamp_ms for hit in response.hits))
+                        yield pb.ListPatternsResponse(progress=progress)
+        responded_ms = context.clock.monotonic_ms()
+        for _ in listing.finish():
+            await asyncio.sleep(0)
+            now_ms = context.clock.monotonic_ms()
+            if now_ms - responded_ms >= _PROGRESS_MS:
+                responded_ms = now_ms
+                yield pb.ListPatternsResponse(progress=progress)
+        for result in listing.responses(progress):
+            yield result
+            await asyncio.sleep(0)

@@ -1,0 +1,250 @@
+"""Merges the counts and statistics of all chunks of a search, and selects the top series. No I/O.
+
+If the groups outgrow the memory, the rest of the scan only ranks the series. A second scan then
+counts the best *candidates* again, so that every returned group is complete. The top ten of a
+million client addresses thus need two scans, but never a million groups in memory.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from functools import lru_cache
+from itertools import repeat
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.partition_search_service_pb2 import (
+    SearchSpanRequest,
+    SearchSpanResponse,
+    ValueUsage,
+)
+from millstream_server.logs.line.fields import LineField
+from millstream_server.search.language.groups import condition_for
+from millstream_server.search.language.series import series_of
+from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
+from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
+from millstream_server.search.results.counts.table import GroupTable
+from millstream_server.search.statistics.partial import plan_for
+from millstream_server.search.statistics.usage import total_usage, usage_warnings
+
+_GROUPS_MAX = 50_000
+_GROUPS_PER_RESPONSE = 1000
+_RESPONSE_BYTES_MAX = 1 << 20
+_LABELS_PER_SCAN = 4000
+_BUCKETS_PER_SCAN = 1000
+_CACHED_VALUES = 256
+# A result that must be cut has this many series, unless the client asks for another number.
+_CUT_SERIES = 1000
+# After a ranking that forgot series, these further candidates may still turn out to be better.
+_SPARE_CANDIDATES = 200
+_STATISTICS_MEMORY_FACTOR = 2
+
+
+class CountTotals:
+    """The ``Aggregation`` of a count."""
+
+    def __init__(self, counting: pb.SearchCounting, memory_bytes: int) -> None:
+        self._counting = counting
+        self._fields = [LineField(name) for name in counting.fields]
+        self._plan = plan_for(*counting.statistics)
+        self._scoring = SeriesScorer(counting)
+        self._memory_bytes = memory_bytes * (_STATISTICS_MEMORY_FACTOR if self._plan.inputs else 1)
+        self._table = GroupTable(len(self._fields), self._plan)
+        # The same values recur in every chunk and time bucket.
+        self._series_of = lru_cache(_CACHED_VALUES)(series_of)
+        self._condition_for = lru_cache(_CACHED_VALUES)(condition_for)
+        self._bucket_totals: Counter[int] = Counter()
+        self._usages = [ValueUsage() for _ in self._plan.inputs]
+        self._ranking: SeriesRanking | None = None
+        # The series of the second scan with their highest possible scores, best first.
+        self._candidates: dict[str, float] = {}
+        self._omitted_max = NO_SCORE
+        self._total_series: int | None = None
+        #: Set by ``pieces`` if the result omits series.
+        self.cut: pb.SearchCut | None = None
+
+    def ask(self, request: SearchSpanRequest) -> None:
+        """Ask a scan for the groups and statistics that are still needed."""
+        asked = request.counts
+        asked.counting.CopyFrom(self._counting)
+        asked.series.extend(self._candidates)
+        asked.groups_max = (
+            _LABELS_PER_SCAN // len(self._fields) if self._fields else _BUCKETS_PER_SCAN
+        )
+        if self._ranking is not None:
+            asked.counting.interval_ms = 0
+            if self._scoring.is_count:
+                asked.counting.ClearField("statistics")
+
+    def add(self, response: SearchSpanResponse) -> Steps[None]:
+        """Add the groups of a chunk. Raises ServiceError if there are too many."""
+        result = response.counts
+        ranking = self._ranking
+        candidates = self._candidates
+        pace = Pace()
+        # A ranking by a statistic has already seen the values of all series.
+        if self._scoring.is_count or not candidates:
+            for index, usage in enumerate(result.usages):
+                self._usages[index] = total_usage([self._usages[index], usage])
+        for group, partial in zip(result.groups, result.partials or repeat(b""), strict=False):
+            labels = tuple(group.values[:])
+            count = group.count
+            merged_bytes = 0
+            series = self._series_of(labels)
+            if ranking is not None:
+                merged_bytes = ranking.add(series, count, partial)
+            else:
+                bucket_ms = group.bucket_start_ms if group.HasField("bucket_start_ms") else None
+                self._bucket_totals[bucket_ms or 0] += count
+                if not candidates or series in candidates:
+                    merged_bytes = self._table.add((bucket_ms, series), labels, count, partial)
+            if pace.ends_step(merged_bytes):
+                yield
+        if ranking is not None:
+            yield from ranking.shrink(_GROUPS_MAX, self._memory_bytes)
+        elif result.groups or result.excluded:
+            self._bucket_totals.update(result.excluded)
+            self._bucket_totals.subtract(result.overlaps)
+            yield from self._limit_memory()
+
+    @property
+    def needs_second_scan(self) -> bool:
+        """True if the same records must be added again, after ``begin_second_scan``."""
+        return self._ranking is not None
+
+    def begin_second_scan(self) -> Steps[None]:
+        """Choose the candidates."""
+        ranking = self._ranking
+        self._ranking = None
+        assert ranking is not None
+        ranked = yield from ranking.ranked()
+        wanted = self._counting.top or _CUT_SERIES
+        if ranking.is_complete:
+            self._total_series = len(ranked)
+        else:
+            wanted += _SPARE_CANDIDATES
+        self._candidates = {series: bound for _, series, bound in ranked[:wanted]}
+        self._omitted_max = max([ranking.forgotten_max, *(row[2] for row in ranked[wanted:])])
+        self._bucket_totals.clear()
+        if self._scoring.is_count:
+            self._usages = [ValueUsage() for _ in self._usages]
+
+    def pieces(self) -> Iterator[list[pb.SearchCount] | None]:
+        """Yield the sorted groups in lists that each fit into a response, and None after a step."""
+        if self._counting.top or self._candidates:
+            yield from self._keep_top()
+        table = self._table
+        scoring = self._scoring
+        pace = Pace()
+        groups = []
+        for key, count in table.counts.items():
+            partial = table.partials.get(key, b"")
+            score = scoring.score(count, scoring.reduced(partial)) if partial else count
+            groups.append((key[0], -score, table.labels(key[1]), count, partial))
+            if pace.ends_step(len(partial)):
+                yield None
+        piece = []
+        size_bytes = 0
+        for bucket_ms, _, labels, count, partial in (yield from sorted_in_steps(groups)):
+            group = pb.SearchCount(
+                values=labels,
+                bucket_start_ms=bucket_ms,
+                count=count,
+                condition=" ".join(map(self._condition_for, self._fields, labels)),
+                bucket_total=self._bucket_totals[bucket_ms or 0],
+                statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
+            )
+            piece.append(group)
+            size_bytes += group.ByteSize()
+            if len(piece) >= _GROUPS_PER_RESPONSE or size_bytes >= _RESPONSE_BYTES_MAX:
+                yield piece
+                piece = []
+                size_bytes = 0
+            elif pace.ends_step(len(partial) * len(self._plan.statistics)):
+                yield None
+        if piece:
+            yield piece
+
+    def warnings(self, explained: Collection[str]) -> Iterator[str]:
+        """Yield the warnings about the result. The ``explained`` fields are known to be absent."""
+        if self._table.counts:
+            yield from dict.fromkeys(usage_warnings(self._plan, self._usages, explained))
+        cut = self.cut
+        if cut and not (cut.ranking_is_exact and cut.returned_series == self._counting.top):
+            yield cut.message
+
+    def _limit_memory(self) -> Steps[None]:
+        candidates = self._candidates
+        may_cut = self._fields and (self._counting.top or self._counting.allow_cut)
+        if len(self._bucket_totals) > _GROUPS_MAX:
+            raise _too_many_groups()
+        while self._table.exceeds(_GROUPS_MAX, self._memory_bytes):
+            if not may_cut or len(candidates) == 1:
+                raise _too_many_groups()
+            if candidates:
+                for _ in range(1 + len(candidates) // 8):
+                    self._omitted_max = max(self._omitted_max, candidates.popitem()[1])
+                yield from self._table.keep(candidates)
+            else:
+                self._ranking = yield from self._rank_table()
+                self._table = GroupTable(len(self._fields), self._plan)
+
+    def _rank_table(self) -> Steps[SeriesRanking]:
+        ranking = SeriesRanking(self._scoring)
+        pace = Pace()
+        for key, count in self._table.counts.items():
+            if pace.ends_step(ranking.add(key[1], count, self._table.partials.get(key, b""))):
+                yield
+        return ranking
+
+    def _keep_top(self) -> Steps[None]:
+        ranking = yield from self._rank_table()
+        pace = Pace()
+        labelled = []
+        for negated_score, series, _ in (yield from ranking.ranked()):
+            labelled.append((negated_score, self._table.labels(series), series))
+            if pace.ends_step():
+                yield
+        ranked = yield from sorted_in_steps(labelled)
+        top = ranked[: self._counting.top or _CUT_SERIES]
+        total = self._total_series if self._candidates else len(ranked)
+        if len(top) == total:
+            return
+        omitted_max = self._omitted_max
+        if len(top) < len(ranked):
+            omitted_max = max(omitted_max, -ranked[len(top)][0])
+        self.cut = cut = pb.SearchCut(
+            returned_series=len(top),
+            total_series=total,
+            ranking_is_exact=not top or omitted_max <= -top[-1][0],
+            omitted_max=None if omitted_max == NO_SCORE else omitted_max,
+        )
+        cut.message = _cut_message(
+            cut, self._scoring.name, is_forced=len(top) != self._counting.top
+        )
+        yield from self._table.keep({series for _, _, series in top})
+
+
+def _cut_message(cut: pb.SearchCut, scored_by: str, *, is_forced: bool) -> str:
+    """Return ``SearchCut.message``. A forced cut has fewer series than the client asked for."""
+    total = f" of {cut.total_series:,}" if cut.HasField("total_series") else ""
+    top = f"the top {cut.returned_series:,}{total} by {scored_by}"
+    text = f"These are {top}."
+    if is_forced:
+        text = f"The result was cut to {top}, because all groups do not fit into memory."
+    if not cut.ranking_is_exact:
+        text += (
+            " There were too many groups to rank them exactly: an omitted group may reach "
+            f"{cut.omitted_max:,.15g}."
+        )
+    if is_forced or not cut.ranking_is_exact:
+        text += " This does not affect the figures shown. To avoid it, narrow the search."
+    return text
+
+
+def _too_many_groups() -> ServiceError:
+    return ServiceError(
+        Reason.REQUEST_TOO_LARGE,
+        f"count: there are too many groups (the limit is {_GROUPS_MAX}, or fewer with long values "
+        "or statistics); ask only for the top values, or use a longer interval, a shorter time "
+        "range or a narrower query",
+    )

@@ -1,0 +1,27 @@
+"""Translates the required literals of a query for the search index of a sealed segment.
+
+The index knows only exact texts. So it looks up the format literal ``.go:0``, whose ``0`` stands
+for any digit, as ``.go:``.
+"""
+
+import re
+
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.search.language.requirements import (
+    FormatLiteral,
+    LevelNumbers,
+    RequiredLiteral,
+    Requirements,
+)
+
+
+def lookup_for(required: Requirements) -> TextLookup:
+    """Return the lookup of the row groups that may meet the requirements."""
+    return TextLookup(map(_text_of, literals) for literals in required)
+
+
+def _text_of(literal: RequiredLiteral) -> str:
+    """Return a text that every record with the literal contains."""
+    if isinstance(literal, FormatLiteral):
+        return max(re.split("[0-9]", literal.text.decode()), key=len)
+    return literal.key if isinstance(literal, LevelNumbers) else literal

@@ -1,0 +1,276 @@
+"""The prefilter, which finds the records that may match a query without parsing them.
+
+For example, ``"Disk full" (shop OR mail)`` has two sets of required literals: {``disk full``} and
+{``shop``, ``mail``}. ``positions_in`` searches the lowered bytes of many records for the set that
+was recently rarest, and for the escapes that could hide it. ``excludes`` then checks each candidate
+for the other sets. The parser decides about the records that remain.
+
+The prefilter may pass a record that does not match, but never drops one that does. It searches only
+for the longest part of a text without quotes, slashes and backslashes, because that part stays the
+same however often a line is wrapped in JSON. For ``/api/orders``, it searches for ``orders``.
+"""
+
+import re
+from collections.abc import Sequence
+from functools import cache, cached_property
+from itertools import islice
+from typing import NamedTuple
+
+from millstream_server.logs.line.folding import characters_folding_to, fold
+from millstream_server.search.language.requirements import (
+    FormatLiteral,
+    LevelNumbers,
+    RequiredLiteral,
+    Requirements,
+)
+from millstream_server.search.scan.prefilter.absent_literals import AbsentLiterals
+from millstream_server.search.scan.prefilter.escapes import (
+    EscapeFinder,
+    escape_excerpts,
+    may_have_escapes,
+    spellings_of,
+)
+from millstream_server.search.scan.prefilter.excerpts import MARGIN_BYTES
+from millstream_server.search.scan.prefilter.level_numbers import LevelNumberLiterals
+from millstream_server.search.scan.prefilter.raw_bytes import Data, lower, occurrences, zero_digits
+from millstream_server.storage.batches.kafka_records import Fields
+
+#: An ASCII letter with this bit is in lower case.
+CASE_BIT = 0x20
+# Printable ASCII, except for the characters that have a short escape.
+_PLAIN = re.compile(r"[ !#-.0-\[\]-~]+")
+# The replacement character also stands for bytes that are not valid UTF-8.
+_NOT_ASCII = re.compile(r"[^\x00-\x7f\ufffd\ud800-\udfff]")
+# A shorter ASCII part of a text is more frequent than one of its other characters.
+_USEFUL_LENGTH = 3
+# Finding the rarest set costs a pass over the data for each literal, so it is not done every time.
+_SETS_MAX = 4
+_CALLS_PER_CHOICE = 16
+# Data that is not mostly plain text is usually followed by more, so this many calls do not check.
+_CALLS_WITHOUT_EXCERPTS = 3
+# If literals are closer together than this, decoding all records is cheaper than locating them.
+_DENSE_BYTES = 100
+# If a format literal is denser than this, its pattern is cheaper than parsing its records.
+_DENSE_FORMAT_BYTES = 16_000
+# Format literals are often in records that are candidates anyway, as "exception" is in errors. Each
+# such candidate allows another occurrence, up to this multiple of the usual number.
+_SHARED_FORMATS_FACTOR = 3
+
+
+class Prefilter:
+    """The required literals of one query. A matching record contains a literal of every set."""
+
+    def __init__(self, required: Requirements) -> None:
+        usable = (
+            literals
+            for literals in required
+            if all(_literals_for(text) for text in literals if isinstance(text, str))
+        )
+        # The set that was rarest most recently comes first.
+        self._sets = [_LiteralSet(literals) for literals in islice(usable, _SETS_MAX)]
+        self._calls = 0
+
+    def positions_in(self, data: Data, caseless: Data | None = None) -> list[int] | None:
+        """Return the ascending positions of the literals of one set. A record that covers none of
+        them cannot match. None means that any record can.
+
+        A caller that knows the data to have no escapes can pass ``caseless``, which is faster.
+        That is the data with ``CASE_BIT`` set in every byte.
+        """
+        if not self._sets:
+            return None
+        count_max = 1 + len(data) // _DENSE_BYTES
+        tries_all = self._calls % _CALLS_PER_CHOICE == 0
+        tried = self._sets[:] if tries_all else self._sets[:1]
+        self._calls += 1
+        rarest = None
+        for index, literal_set in enumerate(tried):
+            positions = literal_set.positions_in(data, caseless, count_max)
+            if positions is not None:
+                self._sets.insert(0, self._sets.pop(index))
+                rarest = sorted(positions)
+                count_max = len(positions) - 1
+                if not positions:
+                    break
+        return rarest
+
+    def excludes(self, candidate: Fields) -> bool:
+        """True if a record cannot match because it lacks the literals of a set other than the
+        rarest one. This is much faster than parsing it."""
+        if len(self._sets) < 2:
+            return False
+        _, _, key, value, headers = candidate
+        data = (value or b"") + (key or b"")
+        if headers:
+            data += b"".join([name.encode() + (content or b"") for name, content in headers])
+        for literal_set in self._sets[1:]:
+            if not literal_set.may_be_spelled_in(data):
+                return not may_have_escapes(data)
+        return False
+
+
+class _CompiledFormat(NamedTuple):
+    """A ``FormatLiteral`` with its pattern compiled."""
+
+    text: bytes
+    pattern: re.Pattern[bytes] | None
+
+
+class _LiteralSet:
+    """Alternative literals, of which a matching record contains at least one."""
+
+    def __init__(self, alternatives: Sequence[RequiredLiteral]) -> None:
+        texts = [each for each in alternatives if isinstance(each, str)]
+        self._literals = _without_longer({each for text in texts for each in _literals_for(text)})
+        self._formats = [
+            _CompiledFormat(each.text, re.compile(each.pattern) if each.pattern else None)
+            for each in dict.fromkeys(alternatives)
+            if isinstance(each, FormatLiteral)
+            and (b"0" in each.text or each.text not in self._literals)
+        ]
+        numbers: dict[bytes, set[str]] = {}
+        for each in alternatives:
+            if isinstance(each, LevelNumbers):
+                numbers.setdefault(each.key.encode(), set()).update(each.numbers)
+        self._level_numbers = {key: LevelNumberLiterals(key, numbers[key]) for key in numbers}
+        self._all_literals = [*self._literals, *(each.text for each in self._formats), *numbers]
+
+        # Format literals need zeroed data, which also serves other literals that have no digits.
+        has_digits = any(re.search(rb"\d", literal) for literal in self._literals)
+        self._lower = lower if has_digits else zero_digits
+        has_only_texts = not (self._formats or numbers)
+        self._suits_excerpts = has_only_texts and all(
+            len(literal) <= MARGIN_BYTES for literal in self._literals
+        )
+        self._calls_without_excerpts = 0
+        self._caseless_literals = []
+        if has_only_texts and _PLAIN.fullmatch(b"".join(self._literals).decode("latin-1")):
+            self._caseless_literals = [
+                bytes(byte | CASE_BIT for byte in literal) for literal in self._literals
+            ]
+
+        self._lower_record = zero_digits if self._formats else lower
+        # The keys of levels come first, because most lines have one.
+        in_order = dict.fromkeys([*numbers, *self._all_literals])
+        self._record_literals = list(map(self._lower_record, in_order))
+
+    @cached_property
+    def _escapes(self) -> EscapeFinder:
+        return EscapeFinder(self._all_literals)
+
+    @cached_property
+    def _absent_literals(self) -> AbsentLiterals:
+        return AbsentLiterals(self._all_literals)
+
+    def may_be_spelled_in(self, record: bytes) -> bool:
+        """False if a record lacks all of the literals, unless an escape hides one."""
+        lowered = self._lower_record(record)
+        for literal in self._record_literals:  # noqa: SIM110 (a generator would be slower)
+            if lowered.find(literal) >= 0:
+                return True
+        return False
+
+    def positions_in(self, data: Data, caseless: Data | None, count_max: int) -> list[int] | None:
+        """Return the positions in any order, or None if there are more than ``count_max``. Of the
+        three ways to find them, this takes the fastest that suits the literals and the data."""
+        if caseless is not None and self._caseless_literals:
+            searches = [(caseless, literal) for literal in self._caseless_literals]
+            return _occurrences(searches, count_max)
+        if self._calls_without_excerpts:
+            self._calls_without_excerpts -= 1
+        elif self._suits_excerpts:
+            if excerpts := self._escapes.harmless_excerpts(data):
+                return excerpts.occurrences_in_data(self._literals, count_max)
+            self._calls_without_excerpts = _CALLS_WITHOUT_EXCERPTS
+        return self._positions_in_lowered(data, count_max)
+
+    def _positions_in_lowered(self, data: Data, count_max: int) -> list[int] | None:
+        """Find the texts, the level numbers, the format literals and the escapes, in any data."""
+        lowered = self._lower(data)
+        needs_zeroed = self._formats or self._level_numbers
+        zeroed = zero_digits(data) if needs_zeroed and self._lower is lower else lowered
+        excerpts = escape_excerpts(data)
+        absent = self._absent_literals.absent_from(data, zeroed) if self._formats else set()
+        searches: list[tuple[Data, bytes]] = [
+            (lowered, literal) for literal in self._literals if literal not in absent
+        ]
+        for key, numbers in self._level_numbers.items():
+            if key not in absent:
+                spellings = numbers.literals_in(data, zeroed, excerpts)
+                searches += [(data, spelling) for spelling in spellings]
+        positions = _occurrences(searches, count_max)
+        if positions is None:
+            return None
+        if self._formats:
+            sparse_max = len(data) // _DENSE_FORMAT_BYTES
+            sparse_max += min(len(positions), _SHARED_FORMATS_FACTOR * sparse_max)
+            found = self._format_positions(data, zeroed, absent, sparse_max, count_max)
+            if found is None:
+                return None
+            positions += found
+        positions += self._escapes.positions_in(data, lowered, excerpts)
+        return positions if len(positions) <= count_max else None
+
+    def _format_positions(
+        self, data: Data, zeroed: bytes, absent: set[bytes], sparse_max: int, count_max: int
+    ) -> list[int] | None:
+        """Find the format literals. One that occurs more than ``sparse_max`` times is replaced by
+        its pattern, which is slower to search but selects fewer records."""
+        positions = []
+        patterns = set()
+        for literal, pattern in self._formats:
+            if literal in absent:
+                continue
+            found = occurrences(zeroed, literal, sparse_max if pattern else count_max)
+            if found is not None:
+                positions += found
+            elif pattern:
+                patterns.add(pattern)
+            else:
+                return None
+        if not patterns:
+            return positions
+        lowered = lower(data)
+        for pattern in patterns:
+            # Matches may overlap, since one can begin in the record before another.
+            start = 0
+            while len(positions) <= count_max and (match := pattern.search(lowered, start)):
+                positions.append(match.start())
+                start = match.start() + 1
+        # Any escape may hide a match of a pattern.
+        return positions + _all_escapes().positions_in(data, lowered, escape_excerpts(data))
+
+
+def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int] | None:
+    """Return the positions of each literal in its form of the data, or None if there are many."""
+    positions: list[int] = []
+    for data, literal in searches:
+        found = occurrences(data, literal, count_max - len(positions))
+        if found is None:
+            return None
+        positions += found
+    return positions
+
+
+@cache
+def _all_escapes() -> EscapeFinder:
+    return EscapeFinder(None)
+
+
+def _literals_for(text: str) -> list[bytes]:
+    """Return lowered byte strings of which at least one occurs wherever the text does. The list is
+    empty if the text has no suitable part."""
+    folded = fold(text)
+    longest = max(_PLAIN.findall(folded), key=len, default="")
+    others = _NOT_ASCII.findall(folded)
+    if len(longest) >= _USEFUL_LENGTH or not others:
+        return [longest.encode()] if longest else []
+    characters = min(map(characters_folding_to, others), key=len)
+    return [lower(spelling) for character in characters for spelling in spellings_of(character)]
+
+
+def _without_longer(literals: set[bytes]) -> list[bytes]:
+    """Drop the literals that contain another one."""
+    return sorted(
+        text for text in literals if not any(other in text for other in literals - {text})
+    )

@@ -1,0 +1,228 @@
+"""Patterns from scans in memory: their queries, their limits and their changes."""
+
+from random import Random
+
+import pytest
+
+from millstream.v1 import search_patterns_pb2 as pb
+from millstream.v1.search_service_pb2 import ListPatternsResponse
+from millstream_protocol.errors import ServiceError
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.patterns.signatures import signature_of
+from millstream_server.search.results.patterns.bulk_signatures import BulkSignatures
+from millstream_server.search.results.patterns.merge import PatternListing
+from tests.fakes.escaped_lines import MUTATIONS
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.memory_search import MemoryCluster
+from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines
+from tests.fakes.sealed_search import SealedLog, UnsealedLog
+from tests.fakes.stored_batches import stored_batch
+from tests.log_formats import WRAPPERS
+
+pytestmark = pytest.mark.slow
+
+WORDS = (
+    "tea",
+    "Tea",
+    "mug",
+    "pot",
+    "cup",
+    "jar",
+    "7",
+    "failed",
+    "user",
+    "茶",
+    "ß",
+    "<*>",
+    "a*",
+    "OR",
+)
+
+
+async def listed(cluster, query="", memory_bytes=1 << 24, **fields):
+    listing = PatternListing(pb.ListPatternsRequest(query=query, **fields), NOW_MS, memory_bytes)
+    scanned = await cluster.search(query, listing, count={}, since=fields.get("since"))
+    list(listing.finish())
+    result = ListPatternsResponse()
+    for response in listing.responses(scanned.progress):
+        result.ClearField("progress")
+        result.MergeFrom(response)
+    return result
+
+
+async def check_queries(cluster, result, query=""):
+    """Each matching line must be found by exactly one pattern, whose figures describe its hits."""
+    offsets, summary = [], result.summary
+    for pattern in result.patterns:
+        records = [hit.record for hit in (await cluster.search(pattern.query)).hits]
+        assert len(records) == pattern.count, pattern.query
+        trend = [0] * len(pattern.trend)
+        for record in records:
+            trend[(record.timestamp_ms - summary.trend_start_ms) // summary.trend_interval_ms] += 1
+        assert pattern.trend == trend
+        assert pattern.first_ms == records[0].timestamp_ms
+        assert pattern.last_ms == records[-1].timestamp_ms
+        assert pattern.example.offset == records[-1].offset
+        offsets += [record.offset for record in records]
+    assert sorted(offsets) == sorted(
+        hit.record.offset for hit in (await cluster.search(query)).hits
+    )
+
+
+def line(message, level="error", minutes_ago=0):
+    return NOW_MS - round(60_000 * minutes_ago), {"level": level, "message": message}
+
+
+def name(random):
+    return "".join(random.choices("klmpqvwxz", k=8))
+
+
+def overlapping_lines(random, count):
+    """Return messages from few words, so that the templates of their clusters overlap."""
+    form = random.choice(("Sold {} {} {}", "Sold the {} for {}: {}", 'a={} \\ "{} {}'))
+    choices = [random.sample(WORDS, random.randint(2, 9)) for _ in range(3)]
+    return [
+        line(
+            form.format(*map(random.choice, choices)), random.choice(("info", "info", "audit")), age
+        )
+        for age in random.sample(range(500), count)
+    ]
+
+
+@pytest.mark.parametrize("seed", range(12))
+async def test_the_queries_of_overlapping_patterns_find_exactly_their_lines(seed):
+    random = Random(seed)
+    cluster, query = (
+        MemoryCluster(logs=[overlapping_lines(random, 80)]),
+        random.choice(("", "tea OR p")),
+    )
+    result = await listed(
+        cluster, query, new_since=random.choice(("", "6h")), include_unchanged=True
+    )
+    await check_queries(cluster, result, query)
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_queries_are_exact_for_every_format_whether_sealed_or_not(seed, tmp_path):
+    random = Random(seed)
+    texts = [random.choice([str, *WRAPPERS.values()])(text) for text in SAMPLE_TEXTS]
+    texts = [random.choice(list(MUTATIONS.values()))(random, text) for text in texts]
+    values = [*(text.encode() for text in texts), *odd_lines(random, 30).values]
+    records = [(at, NOW_MS + 999 * at, None, value, []) for at, value in enumerate(values)]
+    batches = [stored_batch(records[at : at + 10]) for at in range(0, len(records), 10)]
+    sealed = SealedLog(tmp_path, batches, files=2)
+    result = await listed(sealed)
+    assert result.patterns == (await listed(UnsealedLog(batches))).patterns
+    await check_queries(sealed, result)
+
+
+def test_lines_that_are_decoded_in_bulk_get_their_own_signatures():
+    random, bulk = Random(1), BulkSignatures()
+    for _ in range(150):
+        values, headers = odd_lines(random, 40)
+        records = [
+            (0, 0, None, value, headers[at] if headers else ()) for at, value in enumerate(values)
+        ]
+        found = sorted((row, signature) for signature, rows in bulk.groups(records) for row in rows)
+        assert found == list(
+            enumerate(signature_of(ParsedLine("", *record[2:])) for record in records)
+        )
+
+
+@pytest.mark.parametrize("seed", range(10))
+async def test_patterns_do_not_depend_on_order_partitions_or_the_ends_of_scans(seed):
+    random = Random(seed)
+    lines = overlapping_lines(random, 100)
+    whole = await listed(MemoryCluster(logs=[lines]))
+    random.shuffle(lines)
+    cluster = MemoryCluster(logs=[lines[:30], lines[30:]])
+    cluster.is_late = lambda: random.random() < 0.1
+    divided = await listed(cluster)
+    for pattern in (*whole.patterns, *divided.patterns):
+        pattern.example.partition = pattern.example.offset = 0
+    assert divided.patterns == whole.patterns
+
+
+@pytest.mark.parametrize(
+    ("form", "values", "template"),
+    [
+        ("Read stock of {}", "tea mug pot cup", "Read stock of <*>"),
+        ("Moved the {0} to shelf {0} today", "tea mug pot cup", "Moved the <*> to shelf <*> today"),
+        ("Login of user {}", "kim ann", "Login of user <*>"),
+        ("用户{}登录失败", "张三 李四 王五 赵六", "用户<*><*>登录失败"),
+    ],
+)
+async def test_words_that_vary_become_wildcards(form, values, template):
+    result = await listed(MemoryCluster(logs=[[form.format(value) for value in values.split()]]))
+    assert [(found.template, found.query) for found in result.patterns] == [
+        (template, f'@pattern="{template}"')
+    ]
+
+
+async def test_more_names_than_fit_into_memory_are_still_counted_exactly():
+    random = Random(1)
+    lines = [
+        line(f"Mailbox {name(random)} is {random.choice(('full', 'slow'))}") for _ in range(600)
+    ]
+    cluster = MemoryCluster(logs=[[*lines, line("Mailbox kim is corrupt")]])
+    result = await listed(cluster, memory_bytes=100_000)
+    assert (len(result.patterns), result.summary.ungrouped_lines) == (3, 0)
+    await check_queries(cluster, result)
+
+
+@pytest.mark.parametrize("level", ["info", "error"])
+async def test_a_flood_of_diverse_messages_is_cut_and_a_rare_error_is_kept(level):
+    random = Random(1)
+    lines = [line(" ".join(["Got", *(name(random) for _ in range(6))]), level) for _ in range(600)]
+    lines.insert(100, line("The disk is on fire", minutes_ago=1))
+    result = await listed(MemoryCluster(logs=[lines]), memory_bytes=100_000)
+    assert "The disk is on fire" in [pattern.template for pattern in result.patterns]
+    assert len(result.patterns) < 100
+    assert sum(pattern.count for pattern in result.patterns) + result.summary.ungrouped_lines == 601
+    assert "was cut" in result.progress.warnings[0]
+
+
+async def test_the_limit_keeps_the_most_frequent_pattern_and_the_latest_error():
+    lines = [line("Paid", "info")] * 9 + [line("No stock", minutes_ago=9)] * 5 + [line("On fire")]
+    result = await listed(MemoryCluster(logs=[lines]), limit=2)
+    assert [pattern.template for pattern in result.patterns] == ["Paid", "On fire"]
+    assert result.summary.omitted_patterns == 1
+    assert "omits 1 of 3" in result.progress.warnings[0]
+
+
+async def test_new_since_returns_first_appearances_and_sharp_rises():
+    random = Random(1)
+    lines = [line(f"Login failed for {name(random)}", minutes_ago=age) for age in range(300)]
+    lines += [line("Started hours ago", "info", age) for age in range(90)]
+    lines += [line("Slow query", "warn", age) for age in (*range(30), *range(40, 300, 30))]
+    lines += [line("Rare", minutes_ago=age) for age in (1, 2, 200)]
+    lines += [line("Lost the link to redis", minutes_ago=age) for age in (5, 200)]
+    lines += [line(f"Lost the link to {peer}") for peer in ("kafka", "vault", "mysql", "ldap")]
+    lines += [line("Paid", "info", 100), line("Paid", "error")]
+    cluster = MemoryCluster(logs=[lines])
+    result = await listed(cluster, since="1d", new_since="30m")
+    assert [
+        (found.template, found.change, found.recent_count, round(found.rise))
+        for found in result.patterns
+    ] == [
+        ("Lost the link to <*>", pb.PATTERN_CHANGE_NEW, 4, 0),
+        ("Paid", pb.PATTERN_CHANGE_NEW, 1, 0),
+        ("Slow query", pb.PATTERN_CHANGE_RISING, 30, 28),
+    ]
+    assert len((await cluster.search(result.patterns[0].query)).hits) == 4
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"new_since": "soon"}, "new_since: "),
+        ({"since": "1h", "new_since": "1h"}, "later than since"),
+        ({"until": "1h", "new_since": "5m"}, "earlier than until"),
+        ({"limit": 10_001}, "limit: "),
+        ({"query": "("}, "query: column"),
+        ({"query": "a " * 190}, "a pattern adds"),
+    ],
+)
+def test_an_invalid_request_for_patterns_is_rejected(fields, problem):
+    with pytest.raises(ServiceError, match=problem):
+        PatternListing(pb.ListPatternsRequest(**fields), NOW_MS, 1 << 20)
