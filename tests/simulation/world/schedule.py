@@ -313,7 +313,7 @@ class _Schedule:
             self._finish_transactions()
         self._until(self._injector.erasures.are_complete, _ERASURE_S, "erasure-stuck")
         if self._plan.sealing:
-            self._until(self._all_sealed, _STABLE_S, "sealing-stuck")
+            self._wait_for_sealing()
         if self._plan.tiering:
             self._until(self._all_archived, _STABLE_S, "archiving-stuck")
         if backup := self._plan.backup:
@@ -332,6 +332,23 @@ class _Schedule:
 
     def _garbage(self) -> list[str]:
         return [key for key in self._archive.garbage() if not self._points.keeps(key)]
+
+    def _wait_for_sealing(self) -> None:
+        """A slow disk needs seconds for each segment, so the limit applies to each step forward."""
+        while not self._all_sealed():
+            advances = partial(self._has_sealed_more_than, self._sealed_record_bytes())
+            self._until(advances, _STABLE_S, "sealing-stuck")
+
+    def _has_sealed_more_than(self, record_bytes: int) -> bool:
+        return self._sealed_record_bytes() > record_bytes or self._all_sealed()
+
+    def _sealed_record_bytes(self) -> int:
+        return sum(
+            replica.log.sealer.sealed_sizes()[0]
+            for machine in self._world.brokers
+            if machine.serves
+            for replica in machine.app.replicas.by_key.values()
+        )
 
     def _all_sealed(self) -> bool:
         """True if the replicas have sealed every record, or none if their topic is compacted."""
