@@ -18,7 +18,7 @@ _Value = TypeVar("_Value")
 
 
 class RuleValues(Protocol):
-    """The values of a rule over time. ``Series`` implements this."""
+    """The values of a rule over time. ``StandingSeries`` implements this."""
 
     def window(self, end_ms: int) -> QueryWindow:
         """Return the window that ends at this time."""

@@ -37,7 +37,7 @@ _Captured = dict[LogKey, CutPartition]
 
 
 class ClusterCutter:
-    """Implements ``Cuts``."""
+    """Implements ``CutSource``."""
 
     def __init__(
         self,
