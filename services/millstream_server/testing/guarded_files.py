@@ -38,13 +38,13 @@ class GuardedFiles:
         return call
 
     def open(self, path: str, **options: bool) -> Any:
-        """See ``Files``."""
+        """Open a file whose operations are guarded too."""
         file = self._guarded(self._files.open)(path, **options)
         self._open.append(file)
         return _GuardedFile(file, self._guarded)
 
     def lock_directory(self, path: str) -> DirectoryLock:
-        """See ``Files``."""
+        """Lock a folder, and remember the lock so that it can be released."""
         lock: DirectoryLock = self._guarded(self._files.lock_directory)(path)
         self._locks.append(lock)
         return lock

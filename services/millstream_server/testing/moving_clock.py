@@ -11,5 +11,5 @@ class MovingClock(SystemClock):
         self.ahead_ms = 0
 
     def wall_ms(self) -> int:
-        """See ``Clock``."""
+        """Return the real time plus the time that a test has skipped."""
         return super().wall_ms() + self.ahead_ms

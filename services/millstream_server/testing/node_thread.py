@@ -55,12 +55,12 @@ class _Loop(asyncio.SelectorEventLoop):
                 _disconnect(descriptor)
 
     async def sock_accept(self, sock: socket.socket) -> tuple[socket.socket, Any]:
-        """See ``asyncio.AbstractEventLoop``."""
+        """Accept a connection, and remember the listener so that a kill can disconnect it."""
         self._listeners.add(sock)
         return await super().sock_accept(sock)
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        """See ``asyncio.AbstractEventLoop``."""
+        """Connect, unless the node was killed."""
         if self._is_cut:
             raise ConnectionRefusedError("the node was killed")
         await super().sock_connect(sock, address)
