@@ -106,7 +106,7 @@ class SegmentEraser:
         if context.pins.has_older_copy(folder, manifest.pointer):
             raise ServiceError(Reason.UNAVAILABLE, "a backup still reads the replaced segments")
         unused = [name for name in names if name not in used and _has_records(name)]
-        pinned = await context.pins.among(folder, unused)
+        pinned = await context.pins.among(folder, unused, must_be_exact=True)
         if keys := [folder.key(name) for name in unused if name not in pinned]:
             await context.presences.check_erasure()
             await context.delete(keys, at_once=True)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from millstream_metadata.archive import ArchivePointer
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_server.archive.manifests.format import ObjectRef, ref_of
 from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder, root_of
@@ -23,6 +24,7 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 
 # A round that fails may still commit, even though its retry has made two more copies.
 _DRAFTS_MAX = 3
+_LOST_POINT = "the newest point of the continuous backup is lost; see `millstream backup status`"
 
 
 class BackupPins:
@@ -69,9 +71,12 @@ class BackupPins:
         stem = ObjectStem.parse(manifest.name)
         return commit is None or stem is None or stem.sequence > commit.sequence
 
-    async def among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
+    async def among(
+        self, folder: PartitionFolder, names: Iterable[str], *, must_be_exact: bool = False
+    ) -> set[str]:
         """Return the pinned ones of some names in a partition's folder. A set of all pinned names
-        would block the event loop for a long history."""
+        would block the event loop for a long history. An erasure would mistake the pins of a lost
+        point for objects that the backup still purges, so ``must_be_exact`` raises ServiceError."""
         pinned: set[str] = set()
         candidates = set(names)
         if not candidates:
@@ -82,6 +87,8 @@ class BackupPins:
         await self._cluster.read_barrier()
         points = await self._points()
         if points is None:
+            if must_be_exact:
+                raise ServiceError(Reason.UNAVAILABLE, _LOST_POINT)
             return candidates
         for point in points:
             for topic in (each for each in point.topics if each.topic_id == folder.topic_id.hex()):
