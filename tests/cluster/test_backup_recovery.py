@@ -108,7 +108,7 @@ def test_a_restarted_broker_continues_its_first_round(tmp_path):
 
 
 def test_the_next_run_continues_an_interrupted_copy(native, large, tmp_path, monkeypatch):
-    (topic, records), folder, save = large, tmp_path / "backup", rounds.Checkpoints.save
+    (topic, records), folder, save = large, tmp_path / "backup", rounds.CheckpointStore.save
     chunks = []
 
     async def save_and_fail(self, backups):
@@ -116,7 +116,7 @@ def test_the_next_run_continues_an_interrupted_copy(native, large, tmp_path, mon
         chunks.append(set(folder.rglob("*.zst")))
         raise StoreError(StoreErrorCause.FAILED, "interrupted")
 
-    monkeypatch.setattr(rounds.Checkpoints, "save", save_and_fail)
+    monkeypatch.setattr(rounds.CheckpointStore, "save", save_and_fail)
     assert 0 in (run(native, "backup", folder) for _ in range(10))
     assert len(chunks) > 2
     assert chunks[0] < chunks[-1] == set(folder.rglob("*.zst"))

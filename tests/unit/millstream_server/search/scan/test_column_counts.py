@@ -187,7 +187,7 @@ def count_in(values, field, **options):
 def test_a_count_of_small_unsealed_batches_parses_few_lines(monkeypatch):
     lines = []
     monkeypatch.setattr(
-        scan_module, "Line", lambda *record: lines.append(record) or ParsedLine(*record)
+        scan_module, "ParsedLine", lambda *record: lines.append(record) or ParsedLine(*record)
     )
     response = count_in(SHOP * 2500, "level")
     assert groups_in(response) == {(None, ("INFO",)): 2500, (None, ("ERROR",)): 2500}

@@ -51,8 +51,9 @@ class StopSignals:
         if number not in _STOPPING:
             return
         if not self.number:
-            self.number = number
+            # The handler of a duplicate may run between these lines, and needs the time first.
             self._first_at_s = monotonic()
+            self.number = number
         elif self.is_ending and monotonic() - self._first_at_s >= DUPLICATE_S:
             self.is_forced = True
 
