@@ -80,7 +80,7 @@ class Up:
         self.run("produce", "events", lines=["apple", "banana"])
         assert self.read_in_group() == ["apple", "banana"]
         assert "banana" in self.run("search", "events", "nan")
-        assert any("queries.worker" in one for one in self._mac.commands())
+        assert any("search.worker" in one for one in self._mac.commands())
 
     def read_in_group(self):
         return self.run("consume", "events", "-g", "readers", "-o", "start", "-e").split()

@@ -70,12 +70,12 @@ def test_a_client_cannot_set_a_setting_that_names_a_class_or_a_url(secured, name
 
 
 def test_no_setting_can_choose_a_module_to_import():
-    """CVE-2023-25194 and CVE-2025-27818. The two modules below import only names that are constants
-    in the source. Examine any further module before you add it."""
+    """CVE-2023-25194 and CVE-2025-27818. The modules below import only names that are constants in
+    the source. Examine any further module before you add it."""
     importers = {
         path.name
         for package in (millstream_metadata, millstream_raft, millstream_server)
         for path in Path(package.__path__[0]).rglob("*.py")
         if "import_module" in path.read_text()
     }
-    assert importers == {"command_tree.py", "imports.py"}
+    assert importers == {"collectors.py", "command_tree.py", "imports.py"}

@@ -142,13 +142,20 @@ class NodeThread:
 
     async def _clean_up(self) -> None:
         """Stop the node's threads and tasks, which can no longer reach the disk or the network."""
+        # A task that continued while the threads end would log the failures of its disk.
+        _cancel_other_tasks()
         with suppress(Exception):
             await asyncio.wait_for(self._node.end_threads(), _CLEAN_UP_S_MAX)
-        tasks = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in tasks:
-            task.cancel()
+        tasks = _cancel_other_tasks()
         if tasks:
             await asyncio.wait(tasks, timeout=_CLEAN_UP_S_MAX)
+
+
+def _cancel_other_tasks() -> set[asyncio.Task[Any]]:
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in tasks:
+        task.cancel()
+    return tasks
 
 
 async def _no_peers(_: Mapping[int, str]) -> tuple[()]:

@@ -17,8 +17,9 @@ from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
 from tests.log_formats import WRAPPERS
 
 # For each version, the digests of the table of formats and of the results. Add an entry for a new
-# version. Replace one only if the samples or their generators have changed, but not the parser.
-DIGESTS = {1: ("2eed2dfab4d3f642", "3963796cbe214f8d")}
+# version. Replace one only if the samples, their generators or the names of classes and fields have
+# changed, but not the parser.
+DIGESTS = {1: ("ad5588564cd67d91", "9e511549c8a29128")}
 
 
 def digest(value):

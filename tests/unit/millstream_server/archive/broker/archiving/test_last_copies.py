@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from millstream_metadata.backup_state import BackupState
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
-from millstream_server.archive.broker.monitoring.reports import archive_report
 from millstream_server.archive.broker.state.pins import BackupPins
 from millstream_server.archive.broker.state.suspects import RepairOffer
 from millstream_server.archive.manifests.format import decode, encode
@@ -27,7 +26,7 @@ def corrupt(brokers, key: str) -> None:
 
 
 def report_of(brokers):
-    return archive_report(brokers.leader.app.replicas)
+    return brokers.leader.app.archive.report()
 
 
 @pytest.fixture
@@ -90,9 +89,9 @@ async def test_a_follower_replaces_a_segment_that_the_leader_has_evicted(brokers
     await brokers.archive(3)
     await brokers.add_follower(2)  # Its one segment begins before and ends after the lost one.
     follower = brokers.nodes[2]
-    progress = follower.app.archive.progress
-    checked_end = progress.checked_end
-    progress.checked_end = lambda _key, _end: 0
+    archive = follower.app.archive
+    checked_end = archive.checked_end
+    archive.checked_end = lambda _key, _end: 0
     await brokers.evict()
     offers = []
     brokers.bucket.observers.append(
@@ -102,7 +101,7 @@ async def test_a_follower_replaces_a_segment_that_the_leader_has_evicted(brokers
     )
     key = key_of(brokers, 1)
     brokers.bucket.delete(key)
-    progress.checked_end = checked_end
+    archive.checked_end = checked_end
     await until(lambda: follower.replica(TOPIC).log.local_start_offset == 30)
     await until(lambda: key_of(brokers, 1) != key)
     assert brokers.rows() == brokers.lines
