@@ -11,7 +11,7 @@ from tests.sql.archives import line
 from tests.sql.recipes import query_with_duckdb
 from tests.waiting import wait_until
 
-_TOPIC = "logs"
+ARCHIVED_TOPIC = "logs"
 _DELETED = "logs.deleted"
 _TRANSACTIONS = "transactions"
 _FIRST_MS = 1_760_000_000_000
@@ -27,19 +27,19 @@ def archive_settings(folder: Path) -> dict[str, str]:
 def store_archive(address: str, folder: Path, stored: Stored) -> None:
     """Archive a new log topic and the ended transactions, and wait until they leave the disk."""
     with Admin(bootstrap_servers=address) as admin, Producer(bootstrap_servers=address) as producer:
-        admin.create_topics([NewTopic(_TOPIC, PARTITIONS), NewTopic(_DELETED, 1)])
-        admin.alter_configs({_TOPIC: {"segment.ms": "1"}})  # This prevents merges.
+        admin.create_topics([NewTopic(ARCHIVED_TOPIC, PARTITIONS), NewTopic(_DELETED, 1)])
+        admin.alter_configs({ARCHIVED_TOPIC: {"segment.ms": "1"}})  # This prevents merges.
         producer.send_and_wait(_DELETED, b"deleted")
-        rows = stored["topics"][_TOPIC] = []
+        rows = stored["topics"][ARCHIVED_TOPIC] = []
         for offset in range(ManifestLimits().head_segments + 2):
             value, time_ms = line(10 * offset).encode(), _FIRST_MS + offset
-            producer.send_and_wait(_TOPIC, value, partition=0, timestamp_ms=time_ms)
+            producer.send_and_wait(ARCHIVED_TOPIC, value, partition=0, timestamp_ms=time_ms)
             rows.append([0, offset, *as_json(time_ms, None, value, [])])
-            wait_until_sealed(address, _TOPIC)
-        admin.alter_configs({_TOPIC: _ONLY_ARCHIVED, _TRANSACTIONS: _ONLY_ARCHIVED})
+            wait_until_sealed(address, ARCHIVED_TOPIC)
+        admin.alter_configs({ARCHIVED_TOPIC: _ONLY_ARCHIVED, _TRANSACTIONS: _ONLY_ARCHIVED})
 
         def is_evicted() -> bool:
-            usages = admin.describe_topic_usage([_TOPIC, _TRANSACTIONS]).topics
+            usages = admin.describe_topic_usage([ARCHIVED_TOPIC, _TRANSACTIONS]).topics
             return not any(usage.sealed_disk_bytes for usage in usages)
 
         wait_until(is_evicted, "the sealed segments to leave the disk", pause_s=0.1)
@@ -51,7 +51,7 @@ def store_archive(address: str, folder: Path, stored: Stored) -> None:
 
 def check_archive(address: str, folder: Path, lines: list[str]) -> None:
     """Check that a search and the manual's SQL recipe find the archived lines."""
-    hits = search(_TOPIC, "status=500", bootstrap_servers=address)
+    hits = search(ARCHIVED_TOPIC, "status=500", bootstrap_servers=address)
     expected = [offset for offset, text in enumerate(lines) if '"status": 500' in text]
     assert [hit.offset for hit in hits] == expected != []
     (topics,) = folder.glob("archive/*/*/topics")

@@ -20,7 +20,7 @@ from tests.cluster.restored import wait_until_restored
 from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_alerts import check_alerts
-from tests.compatibility.stored_archive import archive_settings, check_archive
+from tests.compatibility.stored_archive import ARCHIVED_TOPIC, archive_settings, check_archive
 from tests.compatibility.stored_backups import check_backups_continue, check_erased
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_pushed import check_pushed
@@ -213,7 +213,9 @@ def test_the_data_of_a_release_can_be_sealed_and_read_back_whole(name: str, tmp_
             compacted = [topic for topic in stored["topics"] if topic.endswith(COMPACTED)]
             admin.alter_configs({topic: {"cleanup.policy": "delete"} for topic in compacted})
         transactions = stored.get("transactions")
-        seal_topics(node.address, list(stored["topics"]), with_transactions=bool(transactions))
+        # The replica has evicted every segment of an archived topic.
+        local = [topic for topic in stored["topics"] if topic != ARCHIVED_TOPIC]
+        seal_topics(node.address, local, with_transactions=bool(transactions))
         for topic, rows in stored["topics"].items():
             check_topic(node.address, topic, rows)
             if topic not in compacted:
