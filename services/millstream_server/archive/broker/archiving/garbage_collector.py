@@ -39,8 +39,8 @@ class ArchiveGarbageCollector:
     def is_due(self, now_ms: int) -> bool:
         """Return True if a grace period is over, or it is time for a sweep."""
         manifest = self._manifest
-        if manifest.pointer is None:
-            return False
+        if manifest.pointer is None and manifest.leader_epoch == 0:
+            return False  # Before the first commit, only an earlier leader leaves garbage.
         self._superseding.observe(manifest.uncollected, now_ms)
         if not self._context.presences.copies.allow_deletion():
             return False
@@ -57,14 +57,13 @@ class ArchiveGarbageCollector:
         manifest = self._manifest
         now_ms = self._context.clock.monotonic_ms()
         head = await manifest.head()
-        if head is None:
-            return
         abandoned = self._abandoned.due(now_ms)
         if abandoned or self._sweeps(now_ms):
             await self._sweep(head)  # This checks the due objects again.
             abandoned = self._abandoned.due(now_ms)
         sequences = self._superseding.due(now_ms)
-        due = [superseded for superseded in head.superseded if superseded.sequence in sequences]
+        listed = head.superseded if head else ()
+        due = [superseded for superseded in listed if superseded.sequence in sequences]
         if due or abandoned:
             published = await manifest.check()
             batches = [[name for superseded in due for name in superseded.names] + abandoned]
@@ -82,19 +81,14 @@ class ArchiveGarbageCollector:
         by_backup = await self._context.pins.among(self._manifest.folder, names)
         return by_backup | await pinned_names(self._manifest, published)
 
-    async def _sweep(self, head: ManifestHead) -> None:
+    async def _sweep(self, head: ManifestHead | None) -> None:
         context = self._context
         manifest = self._manifest
         published = await manifest.check()
-        if head.name not in published:
+        if head and head.name not in published:
             await manifest.publish()
-        referenced = {head.name, *(page.page.name for page in head.pages)}
-        async for segment in manifest.segments(head):
-            referenced.update(segment.names)
-        for superseded in head.superseded:
-            if superseded.sequence not in manifest.collected:
-                referenced.update(superseded.names)
-        evidence = referenced, head.sequence, manifest.leader_epoch
+        referenced = await self._referenced_by(head) if head else set()
+        evidence = referenced, head.sequence if head else 0, manifest.leader_epoch
         found = [
             name for name in published if name.endswith(HEAD) and is_abandoned(name, *evidence)
         ]
@@ -106,6 +100,16 @@ class ArchiveGarbageCollector:
         self._swept_ms = context.clock.monotonic_ms()
         manifest.needs_sweep = False
         self._abandoned.observe(sorted(found), self._swept_ms)
+
+    async def _referenced_by(self, head: ManifestHead) -> set[str]:
+        manifest = self._manifest
+        referenced = {head.name, *(page.page.name for page in head.pages)}
+        async for segment in manifest.segments(head):
+            referenced.update(segment.names)
+        for superseded in head.superseded:
+            if superseded.sequence not in manifest.collected:
+                referenced.update(superseded.names)
+        return referenced
 
     async def _delete(self, garbage: Iterable[str], pinned: Set[str]) -> None:
         folder = self._manifest.folder

@@ -83,6 +83,17 @@ async def test_switching_tiering_off_keeps_the_local_records(brokers):
     await brokers.until_published(10)
 
 
+async def test_first_uploads_that_were_never_committed_are_deleted(brokers):
+    epoch = brokers.leader.replica(TOPIC).state.leader_epoch
+    upload = brokers.folder.key(f"000000000001-{epoch}-ab.parquet")
+    brokers.bucket.put(upload, b"rows")
+    await brokers.inspections()
+    assert upload in brokers.bucket.objects
+    await brokers.elect(1)
+    await until(lambda: upload not in brokers.bucket.objects)
+    assert brokers.pointer is None
+
+
 async def test_nothing_is_deleted_during_the_grace_period(unstarted):
     brokers = unstarted
     await brokers.start(delete_delay_ms=NEVER_MS)
