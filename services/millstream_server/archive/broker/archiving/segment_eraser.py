@@ -106,7 +106,7 @@ class SegmentEraser:
         if context.pins.has_older_copy(folder, manifest.pointer):
             raise ServiceError(Reason.UNAVAILABLE, "a backup still reads the replaced segments")
         unused = [name for name in names if name not in used and _has_records(name)]
-        pinned = await context.pins.among(folder, unused, must_be_exact=True)
+        pinned = await context.pins.exactly_among(folder, unused)
         if keys := [folder.key(name) for name in unused if name not in pinned]:
             await context.presences.check_erasure()
             await context.delete(keys, at_once=True)
@@ -122,16 +122,17 @@ async def abandoned_segments(manifest: LedManifest) -> list[str]:
     context = manifest.context
     folder = manifest.folder
     head = await manifest.head()
-    if head is None:
-        return []
     used = await pinned_names(manifest, await context.names_in(folder.published_path))
-    used.update(name for superseded in head.superseded for name in superseded.names)
+    sequence = 0
+    if head is not None:
+        sequence = head.sequence
+        used.update(name for superseded in head.superseded for name in superseded.names)
     async for segment in manifest.segments(head):
         used.update(segment.names)
     names = [
         name
         for name in await context.names_in(folder.path)
-        if name.endswith(PARQUET) and is_abandoned(name, used, head.sequence, manifest.leader_epoch)
+        if name.endswith(PARQUET) and is_abandoned(name, used, sequence, manifest.leader_epoch)
     ]
     return list(map(folder.key, deletable(names, await context.pins.among(folder, names))))
 

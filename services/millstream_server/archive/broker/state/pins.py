@@ -24,7 +24,16 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 
 # A round that fails may still commit, even though its retry has made two more copies.
 _DRAFTS_MAX = 3
-_LOST_POINT = "the newest point of the continuous backup is lost; see `millstream backup status`"
+
+
+class LostPointError(ServiceError):
+    """The pins are unknown, because the committed point cannot be read."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            Reason.UNAVAILABLE,
+            "the newest point of the continuous backup is lost; see `millstream backup status`",
+        )
 
 
 class BackupPins:
@@ -71,12 +80,18 @@ class BackupPins:
         stem = ObjectStem.parse(manifest.name)
         return commit is None or stem is None or stem.sequence > commit.sequence
 
-    async def among(
-        self, folder: PartitionFolder, names: Iterable[str], *, must_be_exact: bool = False
-    ) -> set[str]:
+    async def among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
         """Return the pinned ones of some names in a partition's folder. A set of all pinned names
-        would block the event loop for a long history. An erasure would mistake the pins of a lost
-        point for objects that the backup still purges, so ``must_be_exact`` raises ServiceError."""
+        would block the event loop for a long history."""
+        candidates = set(names)
+        try:
+            return await self.exactly_among(folder, candidates)
+        except LostPointError:
+            return candidates
+
+    async def exactly_among(self, folder: PartitionFolder, names: Iterable[str]) -> set[str]:
+        """Like ``among``, but raise LostPointError instead of pinning every object. An erasure
+        would mistake those pins for objects that the backup is about to purge."""
         pinned: set[str] = set()
         candidates = set(names)
         if not candidates:
@@ -85,12 +100,7 @@ class BackupPins:
         pointers = [pointer for copied, pointer in self._copying if pointer and copied == folder]
         manifests = list(filter(self._is_draft, self._drafts.get(folder, ())))
         await self._cluster.read_barrier()
-        points = await self._points()
-        if points is None:
-            if must_be_exact:
-                raise ServiceError(Reason.UNAVAILABLE, _LOST_POINT)
-            return candidates
-        for point in points:
+        for point in await self._points():
             for topic in (each for each in point.topics if each.topic_id == folder.topic_id.hex()):
                 manifests += (
                     p.manifest for p in topic.partitions if p.partition == folder.partition
@@ -109,8 +119,9 @@ class BackupPins:
     async def has_topic(self, topic_id: bytes) -> bool:
         """Return True if a point or a restore needs a deleted topic."""
         await self._cluster.read_barrier()
-        points = await self._points()
-        if points is None:
+        try:
+            points = await self._points()
+        except LostPointError:
             return True
         kept = {topic.topic_id for point in points for topic in point.topics}
         return topic_id.hex() in kept.union(folder.topic_id.hex() for folder, _ in self.sources())
@@ -147,8 +158,8 @@ class BackupPins:
         self._loaded = {ref.name: point}
         return point
 
-    async def _points(self) -> list[BackupPoint] | None:
-        """Return the points that pin objects, or None if the committed point is lost."""
+    async def _points(self) -> list[BackupPoint]:
+        """Return the points that pin objects. Raises LostPointError."""
         store = self._archive.store
         image = self._cluster.image
         commit = image.backups.commit
@@ -156,7 +167,7 @@ class BackupPins:
             return []
         committed = await self.point(commit)
         if committed is None:
-            return None
+            raise LostPointError
         points = [committed]
         if self._published != commit.point.name:
             for name in (await published_names(store, root_of(image)))[-1:]:

@@ -223,7 +223,7 @@ async def test_a_lost_backup_point_pins_every_object_and_topic(unwatched):
     assert await pins.among(folder, names) == names
     assert await pins.has_topic(folder.topic_id)
     with pytest.raises(ServiceError, match="point of the continuous backup is lost"):
-        await pins.among(folder, names, must_be_exact=True)
+        await pins.exactly_among(folder, names)
 
 
 def test_an_offer_of_format_1_is_read_and_written_unchanged():
