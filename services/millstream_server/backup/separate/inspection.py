@@ -42,7 +42,8 @@ async def find_discards(
     root = destination.root
     published = await readable_points(store, root, await published_names(store, root))
     if destination.is_continuous:
-        has_orphans = all(point.cut_ms < destination.cut_ms for point in published)
+        # The metadata records the time of the committed point, or 0 before the first point.
+        has_orphans = max((point.cut_ms for point in published), default=0) < destination.cut_ms
     else:
         has_orphans = bool(await orphaned_sequences(store, root))
     if not published:

@@ -107,3 +107,18 @@ async def test_a_preview_finds_lost_records_or_says_that_it_cannot(cluster, stor
     assert await find_discards(cluster, destination, store) == ForcedDiscards(["logs:0"], [], False)
     cluster.has_leader = False
     assert await find_discards(cluster, destination, store) == ForcedDiscards([], ["logs:0"], False)
+
+
+@pytest.mark.parametrize("part", ["/published/", "/published/000000000002"])
+async def test_a_preview_finds_the_lost_point_of_a_continuous_backup(cluster, store, part):
+    destination = cluster.destination
+    destination.is_continuous = True
+    await lose(store, part)
+    assert (await find_discards(cluster, destination, store)).has_orphans
+
+
+async def test_a_continuous_backup_without_a_point_has_lost_none(store):
+    cluster = BackedUpCluster().append("line")
+    destination = cluster.destination
+    destination.is_continuous = True
+    assert await find_discards(cluster, destination, store) == ForcedDiscards([], [], False)
