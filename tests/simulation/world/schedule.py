@@ -48,6 +48,8 @@ _STEP_S = 0.25
 _STABLE_S = 40.0
 # An erasure may watch the archive for two minutes before it deletes objects.
 _ERASURE_S = 200.0
+# A slow disk may have to seal a hundred segments, at two seconds each.
+_SEALING_S = 200.0
 # When new consumers begin to read a tiered topic, as shares of the schedule's duration.
 _REREADS = (0.35, 0.7)
 # Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
@@ -334,10 +336,12 @@ class _Schedule:
         return [key for key in self._archive.garbage() if not self._points.keeps(key)]
 
     def _wait_for_sealing(self) -> None:
-        """A slow disk needs seconds for each segment, so the limit applies to each step forward."""
+        """A slow disk needs seconds for each segment, so each step forward has a short limit, and
+        the whole backlog has a long one."""
+        deadline = self._world.loop.now + _SEALING_S
         while not self._all_sealed():
             advances = partial(self._has_sealed_more_than, self._sealed_record_bytes())
-            self._until(advances, _STABLE_S, "sealing-stuck")
+            self._until(advances, min(_STABLE_S, deadline - self._world.loop.now), "sealing-stuck")
 
     def _has_sealed_more_than(self, record_bytes: int) -> bool:
         return self._sealed_record_bytes() > record_bytes or self._all_sealed()
