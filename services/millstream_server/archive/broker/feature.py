@@ -286,3 +286,10 @@ def binding_of(context: BrokerContext) -> "ArchiveBinding | None":
     archive = context.archiving
     assert isinstance(archive, BrokerArchive)
     return archive.binding
+
+
+def archiver_context_of(context: BrokerContext) -> "ArchiverContext | None":
+    """Like ``binding_of``, for the work that also deletes objects."""
+    archive = context.archiving
+    assert isinstance(archive, BrokerArchive)
+    return archive.archiver_context

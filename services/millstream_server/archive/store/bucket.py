@@ -24,13 +24,14 @@ from millstream_server.archive.store.bucket_clients import (
     ObstoreClient,
 )
 from millstream_server.archive.store.errors import MissingObjectError, StoreError, StoreErrorCause
-from millstream_server.archive.store.interface import ListedObject, ObjectStore
+from millstream_server.archive.store.interface import ListedObject, ObjectHistory, ObjectStore
 from millstream_server.archive.store.location import StoreLocation
 from millstream_server.archive.store.source import SourceReadError, UploadSource
 from millstream_server.archive.store.threads import StoreThreads
-from millstream_server.archive.store.version_listing import UnsupportedListingError
+from millstream_server.archive.store.version_listing import UnsupportedListingError, VersionListing
 from millstream_server.archive.store.workarounds import RequestKind, Workaround
 from millstream_server.runtime.system.gil import in_slices
+from millstream_server.runtime.system.interfaces import T
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
@@ -128,18 +129,31 @@ class BucketStore(ObjectStore):
 
     async def has_old_versions(self, folders: Sequence[str], until_ms: int) -> bool | None:
         """Search S3's listing of versions. Return None if there is no such listing."""
-        listing = self._clients.version_listing()
-        if listing is None:
-            return None
 
-        def search() -> bool:
+        def search(listing: VersionListing) -> bool:
             with suppress(HTTPError):  # This only saves the listing, and needs its own permission.
                 if listing.was_never_versioned():
                     return False
             return any(listing.has_old_version(folder, until_ms) for folder in folders)
 
+        return await self._search_versions(search)
+
+    async def histories(
+        self, folders: Sequence[str], is_wanted: Callable[[ObjectHistory], bool]
+    ) -> list[ObjectHistory] | None:
+        """Filter S3's listing of versions. Return None if there is no such listing."""
+
+        def search(listing: VersionListing) -> list[ObjectHistory]:
+            return [each for path in folders for each in listing.histories(path) if is_wanted(each)]
+
+        return await self._search_versions(search)
+
+    async def _search_versions(self, search: Callable[[VersionListing], T]) -> T | None:
+        listing = self._clients.version_listing()
+        if listing is None:
+            return None
         try:
-            return await self._threads.run(search)
+            return await self._threads.run(partial(search, listing))
         except UnsupportedListingError:
             return None
         except (OSError, HTTPException, ParseError, ValueError) as error:

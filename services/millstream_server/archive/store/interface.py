@@ -35,6 +35,20 @@ class ListedObject(Struct, frozen=True):
     modified_ms: int
 
 
+class ObjectHistory(Struct, frozen=True):
+    """An object of which a bucket has at least one version with content."""
+
+    key: str
+    # False if the latest version is a delete marker.
+    is_current: bool
+    # When its oldest version was replaced or deleted, or None if it has no noncurrent version.
+    replaced_ms: int | None = None
+
+    def was_replaced_by(self, time_ms: int) -> bool:
+        """Some servers round times to seconds, so whole seconds are compared."""
+        return self.replaced_ms is not None and self.replaced_ms // 1000 <= time_ms // 1000
+
+
 class StoreCounters:
     """A store's requests by operation, and the bytes of its completed transfers."""
 
@@ -124,6 +138,13 @@ class ObjectStore(ABC):
         """Return True if the folders have a version that was replaced or deleted by a time of the
         store's clock, or None if the store or its credentials cannot list versions. Each request
         has a deadline, but the whole call has none."""
+        return None
+
+    async def histories(
+        self, folders: Sequence[str], is_wanted: Callable[[ObjectHistory], bool]
+    ) -> list[ObjectHistory] | None:
+        """Like ``has_old_versions``, but read the whole listing, and return the wanted objects.
+        ``is_wanted`` may run on another thread."""
         return None
 
     async def objects(self, folder: str, *, start_after: str = "") -> AsyncIterator[ListedObject]:
@@ -288,4 +309,11 @@ def _bad_key() -> StoreError:
     return StoreError(StoreErrorCause.CORRUPT, "this is not a valid key")
 
 
-__all__ = ["FilePart", "ListedObject", "ObjectStore", "StoreCounters", "UploadedPart"]
+__all__ = [
+    "FilePart",
+    "ListedObject",
+    "ObjectHistory",
+    "ObjectStore",
+    "StoreCounters",
+    "UploadedPart",
+]

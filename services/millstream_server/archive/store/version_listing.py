@@ -1,12 +1,13 @@
 """Finds the noncurrent versions of the objects in an S3 bucket."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from itertools import groupby, pairwise
 from operator import attrgetter
 from typing import NamedTuple
 from xml.etree import ElementTree
 
+from millstream_server.archive.store.interface import ObjectHistory
 from millstream_server.archive.store.signed_requests import SignedRequests
 
 
@@ -36,8 +37,15 @@ class VersionListing(SignedRequests):
     def has_old_version(self, folder: str, until_ms: int) -> bool:
         """Return True if a folder has a version that was replaced or deleted by some time. Raises
         UnsupportedListingError."""
-        histories = groupby(self._entries(f"{self._prefix}{folder}/"), attrgetter("path"))
-        return any(_has_old_version(entries, until_ms) for _, entries in histories)
+        return any(history.was_replaced_by(until_ms) for history in self.histories(folder))
+
+    def histories(self, folder: str) -> Iterator[ObjectHistory]:
+        """Yield a folder's objects, including the deleted ones that still have a version. Raises
+        UnsupportedListingError."""
+        for path, entries in groupby(self._entries(f"{self._prefix}{folder}/"), attrgetter("path")):
+            ordered = sorted(entries)
+            if any(entry.has_content for entry in ordered):
+                yield _history_of(path.removeprefix(self._prefix), ordered)
 
     def _entries(self, prefix: str) -> Iterator[_VersionEntry]:
         """Yield the entries below a prefix, ordered by their paths."""
@@ -71,10 +79,7 @@ def _entry_of(element: ElementTree.Element) -> _VersionEntry:
     )
 
 
-def _has_old_version(history: Iterable[_VersionEntry], until_ms: int) -> bool:
-    """A version became noncurrent when the next entry of its object was created. Some servers
-    round times to seconds, so whole seconds are compared."""
-    return any(
-        entry.has_content and successor.created_ms // 1000 <= until_ms // 1000
-        for entry, successor in pairwise(sorted(history))
-    )
+def _history_of(key: str, ordered: Sequence[_VersionEntry]) -> ObjectHistory:
+    """A version became noncurrent when the next entry of its object was created."""
+    times_ms = (successor.created_ms for entry, successor in pairwise(ordered) if entry.has_content)
+    return ObjectHistory(key, ordered[-1].has_content, min(times_ms, default=None))

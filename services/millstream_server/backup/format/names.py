@@ -9,6 +9,7 @@
         backups/checkpoints/<stem>.backup.point.json                the progress of long rounds
         backups/tickets/<stem>.backup.ticket                        unfinished separate backups
         erasures/<number>-<id>                                      the witness of old versions
+        erasures/<number>-<id>.deleted                              the objects with such versions
         erasures/<number>-<id>.sequence-<number>                    the last run that may predate it
 
 The sequence number in a stem is that of the point for which the object is written.

@@ -72,8 +72,12 @@ class BrokerErasure:
             self._parts.follow_ups.resume()
         is_idle = self._task is None or self._task.done()
         if is_idle and self._context.image.backups.pending_erasures():
-            passes = self._parts.passes.run()
-            self._task = asyncio.create_task(passes, name="broker-erases", context=Context())
+            self._task = asyncio.create_task(self._erase(), name="broker-erases", context=Context())
+
+    async def _erase(self) -> None:
+        await self._parts.passes.run()
+        if self._context.image.archive.archive_id:
+            self._parts.version_checks.start()
 
     async def close(self) -> None:
         """Stop all tasks, after the subscription to the image has ended."""

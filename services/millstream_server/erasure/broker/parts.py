@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from millstream_server.alerts.evaluator.context import LocalLog
 from millstream_server.alerts.evaluator.evaluation import AlertEvaluator
-from millstream_server.archive.broker.feature import binding_of
+from millstream_server.archive.broker.feature import archiver_context_of
 from millstream_server.erasure.broker.context import ErasureContext
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.runtime.system.worker_pool import WorkerPool
@@ -74,7 +74,7 @@ class ErasureParts:
         from millstream_server.erasure.broker.version_checks import VersionChecks
 
         broker = self.context.replicas.context
-        return VersionChecks(broker, binding_of(broker))
+        return VersionChecks(broker, archiver_context_of(broker))
 
     @cached_property
     def passes(self) -> "PassRunner":

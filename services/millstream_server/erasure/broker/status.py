@@ -42,7 +42,8 @@ class StatusCollector:
         archive = self._context.replicas.context.archiving
         if archive.is_configured and any(verdicts):
             status.old_versions_url = archive.url
-            _wait_for_bucket(status, old_versions_advice(archive.url))
+            problem = self._checks.deletion_problem or old_versions_advice(archive.url)
+            _wait_for_bucket(status, problem)
         elif None in verdicts:
             problem = self._checks.problem
             _wait_for_bucket(status, f"cannot check the bucket for old versions yet: {problem}")

@@ -17,6 +17,8 @@ from millstream_server.archive.manifests.format import (
     decode_page,
     encode,
 )
+from millstream_server.archive.manifests.names import PartitionFolder
+from millstream_server.archive.store.interface import ObjectStore
 
 SET_ASIDE = ".set-aside.json"
 # Such a list has only the names of objects, because their entries may be lost.
@@ -51,10 +53,17 @@ async def set_aside_unlisted(
 async def pinned_names(manifest: LedManifest, published: Iterable[str]) -> set[str]:
     """Return the objects that must not be deleted, given the names in the published folder. Raises
     StoreError and CorruptManifestError."""
+    return await pinned_names_in(manifest.context.archive.store, manifest.folder, published)
+
+
+async def pinned_names_in(
+    store: ObjectStore, folder: PartitionFolder, published: Iterable[str]
+) -> set[str]:
+    """Like ``pinned_names``, but on any broker."""
     pinned: set[str] = set()
     for name in published:
         if name.endswith(SET_ASIDE):
-            data = await manifest.context.archive.store.get(manifest.folder.published_key(name))
+            data = await store.get(folder.published_key(name))
             pinned.update(_decode_names(name, data))
     return pinned
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from millstream_server.archive.store.interface import ObjectHistory
 from millstream_server.archive.store.location import parse_url
 from millstream_server.archive.store.version_listing import UnsupportedListingError, VersionListing
 
@@ -37,6 +38,13 @@ def test_a_version_counts_from_its_deletion_even_across_pages(until_ms, expected
     listing = ScriptedListing(first, page(entry("b", 2)))
     assert listing.has_old_version("data", until_ms) == expected
     assert listing.queries[1] == {"versions": "", "prefix": "ar/data/", "key-marker": "b"}
+
+
+def test_a_history_shows_whether_an_object_is_current_and_when_it_was_deleted():
+    marker = entry("ar/b", 20, kind="DeleteMarker", is_latest=True)
+    listing = ScriptedListing(page(entry("ar/a", 1, is_latest=True), marker, entry("ar/b", 2)))
+    expected = [ObjectHistory("a", True, None), ObjectHistory("b", False, 20_500)]
+    assert list(listing.histories("data")) == expected
 
 
 def test_delete_markers_have_no_records():

@@ -10,6 +10,7 @@ import pytest
 
 from millstream.record import iterate_frames
 from millstream_protocol.errors import ServiceError
+from millstream_server.archive.broker.archiving.revived_objects import delete_revived
 from millstream_server.erasure.broker.replica_wiper import ReplicaWiper
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.sealing.format.jobs import EraseJob
@@ -169,3 +170,27 @@ async def test_the_objects_of_a_deleted_set_aside_list_are_reported_and_erased(u
     assert url.endswith(".parquet")
     await wipe(node, TOPIC)
     assert not places(brokers, brokers.lines[0], "node-2")
+
+
+async def test_only_the_unused_objects_are_deleted_again_after_their_markers_are_removed(unstarted):
+    brokers = unstarted
+    node = await brokers.start(delete_delay_ms=NEVER_MS)
+    await brokers.archive()
+    before = dict(brokers.bucket.objects)
+    await wipe(node, TOPIC, 0)
+    brokers.bucket.objects.update({key: before[key] for key in before if ".json" not in key})
+    assert places(brokers, brokers.lines[0])
+    keys = [key for key in brokers.keys(brokers.folder.path) if ".json" not in key]
+    assert await delete_revived(brokers.feature.archiver_context, keys)
+    assert not places(brokers, brokers.lines[0])
+    assert brokers.rows() == brokers.lines[1:]
+
+
+async def test_set_aside_segments_that_were_put_back_are_not_deleted_again(brokers):
+    await brokers.archive()
+    await brokers.start(2)
+    await brokers.elect(2)
+    await brokers.feature.archiver.resume(brokers.key)
+    keys = [key for key in brokers.keys(brokers.folder.path) if key.endswith(".parquet")]
+    assert keys
+    assert await delete_revived(brokers.feature.archiver_context, keys) == []
