@@ -22,6 +22,7 @@ CONFIG = {
     "offsets.topic.num.partitions": 1,
 }
 ABORTED = 74  # the exit code of a conflict
+INVALID = 67
 LINES = [f"line {number}" for number in range(RECORDS)]
 
 
@@ -152,6 +153,9 @@ def test_a_backup_that_the_cluster_has_no_record_of_is_kept_until_an_operator_de
         newer = shutil.copy(own, own.with_name(own.name.replace("1-", "2-", 1)))
         assert "no record of" in backup.run("backup", code=ABORTED)
         assert backup.points() == [own, newer]
+        restore = "restore", "--dry-run", "--as", "copy", "--topic"
+        assert "--from file://" in backup.run(*restore, "logs", "--format", "json")
+        assert "--from file://" in backup.run(*restore, "later", code=INVALID)
         shutil.rmtree(own.parents[1])
         backup.run("backup", "--force")
         assert backup.restored("logs", "again") == LINES
@@ -167,6 +171,7 @@ def test_a_lost_point_keeps_a_deleted_topic_until_it_is_put_back(tmp_path):
         objects = backup.objects(topic_id, "*.parquet")
         backup.admin.delete_topics(["deleted"])
         assert "only copy" in backup.run("backup", "status", code=1)
+        assert "all records are at risk" in backup.run("health", code=1)
         assert "--force" in backup.run("backup", code=ABORTED)
         assert backup.objects(topic_id, "*.parquet") == objects
         shutil.move(hidden, folder)

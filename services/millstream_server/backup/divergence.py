@@ -31,7 +31,6 @@ from millstream_server.storage.model.epochs import EpochHistory
 
 # Sealing merges the batches that were appended within this time.
 _SEALED_PRECISION_MS = 1_000
-_LOST_RECORDS = "its log has lost records that only the backup has"
 
 
 class LogAgreement(Enum):
@@ -94,17 +93,3 @@ def is_seam(last: BatchHeader, first: BatchHeader) -> bool:
         and not is_joined(last)
         and first.append_timestamp_ms < last.append_timestamp_ms
     )
-
-
-def lost_records_problem(topic: str) -> str:
-    """Return why the continuous backup skips a partition whose log has lost records."""
-    return (
-        f"{_LOST_RECORDS}; save them with `millstream restore --topic {topic} --as NAME`, and then "
-        "run `millstream backup --force`, which discards them; with --dry-run, it lists all such "
-        "partitions"
-    )
-
-
-def is_lost_records_problem(problem: str) -> bool:
-    """Return True if a text has a ``lost_records_problem``, which only an operator can solve."""
-    return _LOST_RECORDS in problem

@@ -82,6 +82,11 @@ class DivergenceGuard:
         for point in self._unrecorded:
             if has_foreign_erasure(point, cut):
                 raise DivergedBackupError("an erasure that the cluster lacks", can_force=False)
+        self.check_topics(cut)
+
+    def check_topics(self, cut: Cut) -> None:
+        """Compare only the topics."""
+        for point in self._unrecorded:
             for topic in foreign_topics(point, cut):
                 self._discard(topic)
 

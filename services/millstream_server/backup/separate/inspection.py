@@ -1,7 +1,7 @@
 """Compares a backup with the cluster, and writes nothing. The functions raise StoreError."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from contextlib import suppress
 
 from msgspec import Struct
@@ -13,10 +13,12 @@ from millstream_server.archive.manifests.names import PartitionFolder
 from millstream_server.archive.store.errors import LOST, StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.backup.comparison import LogComparison
+from millstream_server.backup.format.names import points_folder
 from millstream_server.backup.format.point import BackupPoint
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.orphans import orphaned_sequences
-from millstream_server.backup.points import published_names, read_published
+from millstream_server.backup.points import published_names, read_point_at, read_published
+from millstream_server.backup.rounds.cut import Cut
 from millstream_server.backup.separate.client import BackupClient
 from millstream_server.backup.separate.concurrency import for_each
 from millstream_server.backup.separate.guard import DivergenceGuard
@@ -32,6 +34,22 @@ class ForcedDiscards(Struct, frozen=True):
     # The partitions whose logs could not be read.
     unchecked: list[str]
     has_orphans: bool
+    # The deleted topics, and the partitions with deleted records, in the newest readable point of a
+    # continuous backup that must start over.
+    deleted: list[str] = []
+    # True if the continuous backup has a point that the cluster has not recorded.
+    is_unrecorded: bool = False
+
+
+class _ContinuousGuard(DivergenceGuard):
+    """The continuous backup never continues an unrecorded point, so its erasures do not matter."""
+
+    topic_ids: Set[str] = frozenset()
+
+    def check_cut(self, cut: Cut) -> None:
+        """Compare the topics, and remember the cluster's."""
+        self.topic_ids = {topic.topic_id.hex() for topic in cut.topics}
+        self.check_topics(cut)
 
 
 async def find_discards(
@@ -42,19 +60,66 @@ async def find_discards(
     root = destination.root
     published = await readable_points(store, root, await published_names(store, root))
     if destination.is_continuous:
-        # The metadata records the time of the committed point, or 0 before the first point.
-        has_orphans = max((point.cut_ms for point in published), default=0) < destination.cut_ms
-    else:
-        has_orphans = bool(await orphaned_sequences(store, root))
+        return await _continuous_discards(client, destination, store, published)
+    has_orphans = bool(await orphaned_sequences(store, root))
     if not published:
         return ForcedDiscards([], [], has_orphans)
-    recorded_ms = destination.cut_ms
-    if destination.is_continuous:  # Its driver continues only the points that it has recorded.
-        recorded_ms = published[-1].cut_ms
     comparison = LogComparison(BackupLoader(store), asyncio.to_thread)
-    guard = DivergenceGuard(comparison, published, recorded_ms, force=True)
+    guard = DivergenceGuard(comparison, published, destination.cut_ms, force=True)
     unchecked = await check_cluster(client, guard, root)
     return ForcedDiscards(sorted(guard.discarded), unchecked, has_orphans)
+
+
+async def _continuous_discards(
+    client: BackupClient,
+    destination: pb.BeginBackupResponse,
+    store: ObjectStore,
+    published: Sequence[BackupPoint],
+) -> ForcedDiscards:
+    """After a lost or an unrecorded point, the backup starts over with the cluster's records."""
+    # The metadata records the time of the committed point, or 0 before the first point.
+    recorded_ms = destination.cut_ms
+    newest_ms = published[-1].cut_ms if published else 0
+    is_lost = newest_ms < recorded_ms and not await _has_original(store, destination)
+    if not published:
+        return ForcedDiscards([], [], is_lost)
+    comparison = LogComparison(BackupLoader(store), asyncio.to_thread)
+    guard = _ContinuousGuard(comparison, published, min(recorded_ms, newest_ms), force=True)
+    unchecked = await check_cluster(client, guard, destination.root)
+    is_unrecorded = newest_ms > recorded_ms
+    deleted: set[str] = set()
+    if is_lost or is_unrecorded:
+        deleted = _with_deleted_records(published[-1], guard.topic_ids) - guard.discarded
+    return ForcedDiscards(
+        sorted(guard.discarded), unchecked, is_lost, sorted(deleted), is_unrecorded
+    )
+
+
+async def _has_original(store: ObjectStore, destination: pb.BeginBackupResponse) -> bool:
+    """Return True if the driver can publish the committed point again."""
+    keys = [listed.key async for listed in store.objects(points_folder(destination.root))]
+    for key in sorted(keys, reverse=True):
+        try:
+            point = await read_point_at(store, key)
+        except StoreError as error:
+            if error.cause not in LOST:
+                raise
+        else:
+            if point.cut_ms <= destination.cut_ms:
+                return point.cut_ms == destination.cut_ms
+    return False
+
+
+def _with_deleted_records(point: BackupPoint, existing_ids: Set[str]) -> set[str]:
+    """Return the topics and partitions of which a point has records that the cluster deleted."""
+    names = set()
+    for topic in point.topics:
+        for backup in topic.partitions:
+            if topic.topic_id not in existing_ids and backup.start_offset < backup.end_offset:
+                names.add(topic.name)
+            elif backup.start_offset < backup.log_start_offset:
+                names.add(f"{topic.name}:{backup.partition}")
+    return names
 
 
 async def readable_points(store: ObjectStore, root: str, names: Sequence[str]) -> list[BackupPoint]:

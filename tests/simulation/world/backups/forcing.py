@@ -3,8 +3,8 @@
 from contextlib import suppress
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.backup.blockages import is_lost_records_problem
 from millstream_server.backup.broker.feature import BrokerBackup
-from millstream_server.backup.divergence import is_lost_records_problem
 from tests.simulation.world.world import World
 
 _PAUSE_S = 1.0

@@ -109,12 +109,43 @@ async def test_a_preview_finds_lost_records_or_says_that_it_cannot(cluster, stor
     assert await find_discards(cluster, destination, store) == ForcedDiscards([], ["logs:0"], False)
 
 
-@pytest.mark.parametrize("part", ["/published/", "/published/000000000002"])
-async def test_a_preview_finds_the_lost_point_of_a_continuous_backup(cluster, store, part):
+async def continuous_discards(cluster, store):
     destination = cluster.destination
     destination.is_continuous = True
-    await lose(store, part)
-    assert (await find_discards(cluster, destination, store)).has_orphans
+    return await find_discards(cluster, destination, store)
+
+
+@pytest.mark.parametrize("part", ["/", "/000000000002"])
+async def test_a_preview_finds_the_lost_point_of_a_continuous_backup(cluster, store, part):
+    await lose(store, f"/published{part}")
+    assert not (await continuous_discards(cluster, store)).has_orphans
+    await lose(store, f"/points{part}")
+    assert (await continuous_discards(cluster, store)).has_orphans
+
+
+async def test_a_preview_names_the_deleted_topics_that_go_with_a_lost_point(cluster, store):
+    cluster.former_topic_ids = (cluster.topic_id,)
+    cluster.topic_id = b"\1" * 16
+    for _ in range(2):
+        await cluster.back_up(store)
+    assert (await continuous_discards(cluster, store)).deleted == []
+    await lose(store, "/published/000000000004")
+    await lose(store, "/points/000000000004")
+    assert (await continuous_discards(cluster, store)).deleted == ["logs"]
+
+
+@pytest.mark.parametrize("had_point", [False, True])
+async def test_a_preview_names_the_topics_that_only_an_unrecorded_point_has(
+    cluster, store, had_point
+):
+    rolled_back = cluster.clone()
+    rolled_back.recorded_ms *= had_point
+    cluster.former_topic_ids = (cluster.topic_id,)
+    cluster.topic_id = b"\1" * 16
+    cluster.erasure_ids = (b"unknown after the rollback",)
+    await cluster.back_up(store)
+    discards = await continuous_discards(rolled_back, store)
+    assert (discards.names, discards.is_unrecorded) == (["logs"], True)
 
 
 async def test_a_continuous_backup_without_a_point_has_lost_none(store):

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.archive.manifests.names import PartitionFolder
-from millstream_server.backup.divergence import lost_records_problem
+from millstream_server.backup.blockages import lost_records_problem
 from millstream_server.backup.format.point import backups_by_key
 from millstream_server.backup.rounds.assembly import LostObjects, PointAssembly
 from millstream_server.backup.rounds.progress import RoundCheckpoint, RoundProgress

@@ -13,7 +13,7 @@ from math import inf
 from pathlib import Path
 from random import Random
 
-from millstream_server.backup.divergence import is_lost_records_problem
+from millstream_server.backup.blockages import is_lost_records_problem
 from tests.checker.history import History
 from tests.checker.restores import Restored, restore_anomalies
 from tests.stored_text import files_with

@@ -17,12 +17,13 @@ from millstream_server.archive.broker.writing.transfers import ArchivedSegmentRe
 from millstream_server.archive.manifests.format import ArchivedSegment
 from millstream_server.archive.manifests.names import ObjectStem, PartitionFolder, root_of
 from millstream_server.archive.store.errors import StoreError
+from millstream_server.backup.blockages import lost_records_problem
 from millstream_server.backup.broker.continuous.failures import reason_of
 from millstream_server.backup.broker.cuts.captures import LogCaptures
 from millstream_server.backup.comparison import LogComparison
 from millstream_server.backup.copying.copier import LogCopier
 from millstream_server.backup.copying.plan import CopyPlan
-from millstream_server.backup.divergence import has_lost_records, lost_records_problem
+from millstream_server.backup.divergence import has_lost_records
 from millstream_server.backup.format.point import PartitionBackup
 from millstream_server.backup.rounds.round import CopyTask
 from millstream_server.broker.lifecycle.log_settings import log_config

@@ -4,6 +4,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.archive.broker.state.context import ArchiverContext
 from millstream_server.archive.manifests.format import ref_of
 from millstream_server.archive.manifests.names import root_of
+from millstream_server.backup.blockages import lost_point_problem, unrecorded_problem
 from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.divergence import unrecorded_names
 from millstream_server.backup.format.names import points_folder
@@ -22,13 +23,7 @@ async def ensure_published(context: ArchiverContext) -> PublishedPoint:
     commit = current.image.backups.commit
     own = commit.point.name if commit else ""
     if unrecorded_names(names, own, current.sequence):
-        raise ServiceError(
-            Reason.VERSION_CONFLICT,
-            "the archive has a backup that this cluster has no record of, so its data folders are "
-            "older than that backup, or a copy of it uses the same archive; restore what you need "
-            f"from that backup, stop any copy, delete {store.url}/{current.root}/backups, and then "
-            "run `millstream backup --force`",
-        )
+        raise ServiceError(Reason.VERSION_CONFLICT, unrecorded_problem(store.url, current.root))
     point = await context.pins.point(commit, reloads=own not in names)
     if commit and point and own not in names:
         await publish_point(store, current.root, ref_of(commit.point), point)
@@ -48,8 +43,4 @@ def explain_lost_point(context: ArchiverContext, lost: PublishedPoint) -> str:
     commit = lost.image.backups.commit
     assert commit is not None
     key = f"{points_folder(lost.root)}/{commit.point.name}"
-    return (
-        "the newest point of the continuous backup is missing or corrupt, and its objects may be "
-        f"the only copy of deleted records; put {context.archive.store.url}/{key} back, or run "
-        "`millstream backup --force`, which discards those records"
-    )
+    return lost_point_problem(context.archive.store.url, key)

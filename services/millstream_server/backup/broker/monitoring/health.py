@@ -8,6 +8,7 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream_metadata.backups import unreported_brokers
 from millstream_metadata.image import Image
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
+from millstream_server.backup.blockages import is_lost_point_problem, needs_operator
 from millstream_server.cluster.health_rules import (
     Finding,
     FindingCode,
@@ -47,7 +48,8 @@ class BackupFacts(NamedTuple):
     def newest_ms(self) -> int:
         """The time of the newest complete backup of either kind, or 0."""
         separate = (known.cut_ms for known in self.image.backups.destinations.values())
-        return max((self._complete_ms, *separate))
+        is_lost = any(is_lost_point_problem(report.error) for report in self.reports)
+        return max((0 if is_lost else self._complete_ms, *separate))
 
     @property
     def is_overdue(self) -> bool:
@@ -119,13 +121,17 @@ def restore_errors(image: Image) -> dict[tuple[str, int], str]:
 
 
 def _check_backup(facts: BackupFacts, may_name: Callable[[str], bool]) -> Iterator[Finding]:
+    records = "all records"
+    if facts.at_risk_ms is not None:
+        records = f"the records of the last {format_duration(facts.at_risk_ms)}"
     if facts.is_overdue:
-        records = "all records"
-        if facts.at_risk_ms is not None:
-            records = f"the records of the last {format_duration(facts.at_risk_ms)}"
         cause = facts.problem(may_name) or "a round is still copying records to the archive"
         text = f"the continuous backup is overdue, and {records} are at risk: {cause}"
         yield Finding(FindingCode.BACKUP_OVERDUE, Severity.WARNING, text)
+    elif any(needs_operator(report.error) for report in facts.reports):
+        cause = facts.problem(may_name)
+        text = f"the continuous backup is blocked, and {records} are at risk: {cause}"
+        yield Finding(FindingCode.BACKUP_BLOCKED, Severity.WARNING, text)
     if any(report.cleanup_fails for report in facts.reports):
         text = (
             "unused objects of the continuous backup cannot be deleted: check the brokers' logs, "
@@ -170,7 +176,7 @@ def _check_erasures(facts: BackupFacts) -> Iterator[Finding]:
     if facts.keeps_old_versions:
         text = (
             "an erasure is incomplete, because the archive's bucket keeps old versions of objects: "
-            "delete its noncurrent versions, and see `millstream erase status`"
+            "`millstream erase status` explains how to delete them"
         )
         yield Finding(FindingCode.ERASURE_PENDING, Severity.WARNING, text)
     pending = facts.image.backups.pending_erasures()

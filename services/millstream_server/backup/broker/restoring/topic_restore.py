@@ -5,6 +5,7 @@ from millstream_metadata.decisions.topics import check_restorable
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import check_backups_allowed
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.backup_metadata_pb2 import BackupCommit
 from millstream_protocol.v1.controller_service_pb2 import ExecuteRequest
 from millstream_server.archive.broker.feature import binding_of
 from millstream_server.archive.manifests.format import ref_of
@@ -13,6 +14,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.archive.store.interface import ObjectStore
 from millstream_server.archive.store.opening import open_store
 from millstream_server.backup import points
+from millstream_server.backup.divergence import unrecorded_names
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.backup.restoring import single_topic
 from millstream_server.backup.restoring.topics import PointRestore
@@ -29,12 +31,23 @@ async def restore_topic(
     check_backups_allowed(image.metadata_version)
     url = request.url or (image.backups.origin.url if image.backups.origin else "")
     missing = ""
+    newer = ""
     try:
         if not request.url:
-            if own := await _continuous_backup(context):
+            newer = await _unrecorded_backup(context)
+            own = await _continuous_backup(context)
+            has_topic = own is not None and single_topic.has_records(own[1].point, request.topic)
+            if newer and not has_topic:
+                raise points.NoSingleBackupError(
+                    f"the cluster's own backup has no topic {request.topic[:250]!r}, but {newer}"
+                )
+            if own:
                 archive_store, found = own
-                if not url or single_topic.has_records(found.point, request.topic):
-                    return await _restore(context, request, caller, archive_store, found, [])
+                if not url or has_topic:
+                    taken = format_timestamp(found.point.cut_ms)
+                    older = f"the topic comes from the cluster's own backup of {taken}, but {newer}"
+                    warnings = [older] if newer else []
+                    return await _restore(context, request, caller, archive_store, found, warnings)
                 missing = f"the continuous backup has no topic {request.topic[:250]!r}, and "
             elif not url:
                 raise points.NoSingleBackupError(
@@ -51,15 +64,18 @@ async def restore_topic(
     except points.NoSingleBackupError as error:
         raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
     except StoreError as error:
+        advice = f"note that {newer}" if newer else _url_advice(image, context.archiving.url)
         raise ServiceError(
             Reason.INVALID_CONFIG,
             f"{missing}broker {context.node_id} cannot read the backup: {error}; "
-            + (error.action if request.url else f"{error.action}, or {_url_advice(image)}"),
+            + (error.action if request.url else f"{error.action}, or {advice}"),
         ) from None
 
 
-def _url_advice(image: Image) -> str:
-    known = ", ".join(sorted(image.backups.destinations)[:5])
+def _url_advice(image: Image, archive_url: str = "") -> str:
+    """The archive's URL leads to an older point if the committed one is lost."""
+    urls = filter(None, [archive_url, *sorted(image.backups.destinations)[:5]])
+    known = ", ".join(dict.fromkeys(urls))
     return "pass the URL of a backup with --from" + (f", such as {known}" if known else "")
 
 
@@ -97,6 +113,22 @@ async def _choose(
             )
         )
     return found, warnings
+
+
+async def _unrecorded_backup(context: BrokerContext) -> str:
+    """Describe a point that the cluster has not recorded, or return an empty string. It may be a
+    clone's, so a restore never uses it by default."""
+    archive = binding_of(context)
+    if archive is None or not context.cluster.image.archive.archive_id:
+        return ""
+    names = await points.published_names(archive.store, root_of(context.cluster.image))
+    commit = (await context.cluster.read_barrier()).backups.commit or BackupCommit()
+    if not unrecorded_names(names, commit.point.name, commit.sequence):
+        return ""
+    return (
+        "the archive has a newer backup that this cluster has no record of, as after a rollback; "
+        f"to restore from that one, pass --from {archive.store.url}"
+    )
 
 
 async def _continuous_backup(

@@ -42,7 +42,7 @@ def create(
     uploads only what is new or missing, also after an interruption. The command writes the objects
     itself, with the credentials and `$AWS_ENDPOINT_URL` of its environment. The exit code is 1 if
     a partition could not be copied or repaired, or if the backup has records that the cluster
-    lacks.
+    lacks. It is 74 if a missing or an unknown point blocks the continuous backup.
 
         millstream backup file:///mnt/backup
         millstream backup s3://backups/logs

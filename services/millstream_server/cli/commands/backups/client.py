@@ -49,7 +49,7 @@ from millstream_server.backup.separate.guard import (
     OrphanedObjectsError,
     lacked_records,
 )
-from millstream_server.backup.separate.inspection import find_discards
+from millstream_server.backup.separate.inspection import ForcedDiscards, find_discards
 from millstream_server.backup.separate.run import SeparateBackup
 from millstream_server.backup.separate.segment_erasure import local_rewriter
 from millstream_server.cli.invocation.failures import EXIT_INTERRUPTED, CommandError, exit_code_of
@@ -127,8 +127,11 @@ async def _back_up(
         names_archive = begun.is_continuous
         if names_archive and (not url or await _may_be_archive(output, url, begun.root)):
             repairs = await _repair_continuous(output, client, begun) if repair else RepairReport()
+            discarded = await _expected_discards(client, begun) if force else []
             updated = await update_continuous(client, url, force=force)
             if updated is not None:
+                for line in discarded:
+                    output.warn(line)
                 return _result_of(updated, repairs)
         _create_folder(url)
         async with _opened(url) as store:
@@ -169,9 +172,10 @@ async def _preview(
     if begun.is_continuous and url and not await _may_be_archive(output, url, begun.root):
         begun = await client.begin(url, validate_only=True, is_separate=True)
     if begun.is_continuous:
-        if not force or not begun.cut_ms:
-            return
-    elif not begun.root or _is_new_folder(url):
+        if force:
+            await _preview_continuous(output, client, begun)
+        return
+    if not begun.root or _is_new_folder(url):
         return
     async with _opened(begun.url) as store:
         try:
@@ -182,12 +186,62 @@ async def _preview(
                 raise DivergedBackupError(lacked_records(discards.names))
         except DivergedBackupError as error:
             raise CommandError(_explain_divergence(begun, error)) from None
-    for name in discards.names:
-        output.warn(f"would discard the backup's {lacked_records([name])}")
-    if discards.has_orphans:
-        output.warn(f"would discard {_ORPHANS}")
+    _show_preview(output, discards)
+
+
+async def _preview_continuous(
+    output: Output, client: BackupClient, begun: pb.BeginBackupResponse
+) -> None:
+    discards = await _continuous_discards(client, begun)
+    _show_preview(output, discards)
+    if discards.names or discards.deleted:
+        restore = f"millstream restore --topic NAME --as NEW --from {begun.url}"
+        output.note(f"to save a topic first, run `{restore}`")
+    if discards.is_unrecorded:
+        output.warn(
+            "the cluster has no record of that backup, so --force fails until you delete "
+            f"{begun.url}/{begun.root}/backups"
+        )
+
+
+def _show_preview(output: Output, discards: ForcedDiscards) -> None:
+    for records in _described(discards):
+        output.warn(f"would discard {records}")
     for name in discards.unchecked:
         output.warn(f"cannot compare {name} with the backup, because its log is unavailable")
+
+
+def _described(discards: ForcedDiscards) -> list[str]:
+    return [
+        *(f"the backup's {lacked_records([name])}" for name in discards.names),
+        *(f"the backup's deleted records of {name}" for name in discards.deleted),
+        *([_ORPHANS] if discards.has_orphans else []),
+    ]
+
+
+async def _continuous_discards(
+    client: BackupClient, begun: pb.BeginBackupResponse
+) -> ForcedDiscards:
+    cluster_id, _, archive_id = begun.root.partition("/")
+    if not archive_id:
+        return ForcedDiscards([], [], has_orphans=False)
+    async with _opened(begun.url) as store:
+        await store.size(marker_key(cluster_id, archive_id))  # The URL may lead elsewhere here.
+        discards = await find_discards(client, begun, store)
+    if (await client.begin("", validate_only=True)).cut_ms == begun.cut_ms:
+        return discards
+    # A round has succeeded meanwhile, so the newest point is the cluster's own.
+    return ForcedDiscards(discards.names, discards.unchecked, has_orphans=False)
+
+
+async def _expected_discards(client: BackupClient, begun: pb.BeginBackupResponse) -> list[str]:
+    """Return the warnings for a forced round, which also works if only the brokers can read the
+    archive."""
+    try:
+        discards = await _continuous_discards(client, begun)
+    except (CommandError, ServiceError) as error:
+        return [f"cannot tell which records --force has discarded: {error.message}"]
+    return [f"discarded {records}" for records in _described(discards)]
 
 
 def _is_new_folder(url: str) -> bool:

@@ -8,10 +8,10 @@ from millstream_metadata.backup_state import REMEMBERED_TOPICS_MAX, BackupState
 from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_server.archive.manifests.format import ObjectRef
+from millstream_server.backup.blockages import lost_records_problem
 from millstream_server.backup.broker.rules import commits, cuts, purging
 from millstream_server.backup.broker.rules.commits import PublishedPoint
 from millstream_server.backup.broker.rules.schedule import RoundSchedule
-from millstream_server.backup.divergence import lost_records_problem
 from millstream_server.backup.rounds.round import RoundResult
 from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.archive_metadata import ArchiveMetadata

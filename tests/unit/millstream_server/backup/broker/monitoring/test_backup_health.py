@@ -6,8 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.backup_state import BackupState
+from millstream_protocol.shortening import shortened
 from millstream_protocol.v1 import backup_metadata_pb2 as pb
 from millstream_protocol.v1.usage_service_pb2 import BackupReport
+from millstream_server.backup.blockages import (
+    lost_point_problem,
+    lost_records_problem,
+    unrecorded_problem,
+)
 from millstream_server.backup.broker.monitoring.health import (
     BackupFacts,
     backup_findings,
@@ -51,6 +57,32 @@ def test_a_separate_backup_lowers_the_risk_but_does_not_hide_an_overdue_one():
     finding = findings(known)["BACKUP_OVERDUE"]
     assert finding.text.endswith("the last 10m are at risk: the bucket is full")
     assert finding.advisory
+
+
+@pytest.mark.parametrize(
+    ("error", "at_risk"),
+    [
+        (lost_point_problem("file:///a", "key"), "all records"),
+        (unrecorded_problem("file:///a", "root"), "the records of the last 1m"),
+        (lost_records_problem("orders"), "the records of the last 1m"),
+    ],
+)
+def test_a_backup_that_needs_an_operator_causes_a_warning_at_once(error, at_risk):
+    known = facts(BackupReport(error=error), commit=pb.BackupCommit(complete_ms=ago(1)))
+    assert findings(known)["BACKUP_BLOCKED"].text.endswith(f"{at_risk} are at risk: {error}")
+
+
+def test_the_advice_for_a_blocked_backup_fits_into_an_error():
+    url = "s3://" + "b" * 95
+    root = f"{'c' * 36}/{'a' * 16}"
+    key = f"{root}/backups/points/000000000001-0-{'0' * 16}.backup.point.json"
+    for problem in (lost_point_problem(url, key), unrecorded_problem(url, root)):
+        assert problem in shortened(f"the backup failed: {problem}")
+
+
+def test_one_failed_round_causes_no_warning():
+    report = BackupReport(error="the bucket is busy")
+    assert not findings(facts(report, commit=pb.BackupCommit(complete_ms=ago(1))))
 
 
 def test_an_interrupted_separate_backup_protects_nothing():
