@@ -20,7 +20,7 @@ _DEVELOPMENT_EXTRAS = {"test", "dev", "fuzz"}
 _SDK, _SERVER = "tests/unit/millstream", "tests/unit/millstream_server"
 # The tests build Kafka batches and open WebSockets with these clients.
 _TEST_CLIENTS = ("aiokafka[lz4,snappy,zstd]", "websockets")
-_TESTS = (
+TESTS = (
     f"{_SDK}/record/test_compression.py",  # cramjam, backports-zstd
     f"{_SDK}/transport/test_header_fields.py",  # hpack
     f"{_SDK}/_errors",  # googleapis-common-protos
@@ -33,7 +33,7 @@ _TESTS = (
     f"{_SERVER}/search/test_query.py",  # google-re2, stringzilla
     f"{_SERVER}/logs/ingestion/test_otlp_layout.py",  # opentelemetry-proto
     f"{_SERVER}/sealing/test_rewrite.py",  # pyarrow, numpy
-    f"{_SERVER}/search/test_sealed_results.py",
+    f"{_SERVER}/search/scan/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/test_config.py",  # pydantic
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj
@@ -78,4 +78,4 @@ def main(tests: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:] or _TESTS))
+    sys.exit(main(sys.argv[1:] or TESTS))
