@@ -340,19 +340,22 @@ class _Schedule:
         the whole backlog has a long one."""
         deadline = self._world.loop.now + _SEALING_S
         while not self._all_sealed():
-            advances = partial(self._has_sealed_more_than, self._sealed_record_bytes())
+            advances = partial(self._has_sealed_any_of, self._unsealed_segments())
             self._until(advances, min(_STABLE_S, deadline - self._world.loop.now), "sealing-stuck")
 
-    def _has_sealed_more_than(self, record_bytes: int) -> bool:
-        return self._sealed_record_bytes() > record_bytes or self._all_sealed()
+    def _has_sealed_any_of(self, segments: set[tuple[str, LogKey, int]]) -> bool:
+        return not segments <= self._unsealed_segments() or self._all_sealed()
 
-    def _sealed_record_bytes(self) -> int:
-        return sum(
-            replica.log.sealer.sealed_sizes()[0]
+    def _unsealed_segments(self) -> set[tuple[str, LogKey, int]]:
+        """The sealed size is no measure of progress, because evictions reduce it."""
+        return {
+            (machine.host, key, segment.base_offset)
             for machine in self._world.brokers
             if machine.serves
-            for replica in machine.app.replicas.by_key.values()
-        )
+            for key, replica in machine.app.replicas.by_key.items()
+            for segment in replica.log.segments.all
+            if not segment.name.is_sealed
+        }
 
     def _all_sealed(self) -> bool:
         """True if the replicas have sealed every record, or none if their topic is compacted."""
