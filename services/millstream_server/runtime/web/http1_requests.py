@@ -1,11 +1,14 @@
 """Parses the requests of an HTTP/1.1 connection with h11. This module does no I/O.
 
-An exporter sends the same head with every request, apart from the length of the body. h11 is slow,
-so its result for the previous head is reused if all other bytes are equal.
+An exporter sends the same head with every request, apart from a few values, such as the length of
+the body and the tenant. h11 is slow, so its result for the previous head is reused if only plain
+values differ.
 """
 
 import enum
 import re
+from itertools import compress, count
+from operator import ne
 
 import h11
 from msgspec import Struct
@@ -13,10 +16,14 @@ from msgspec import Struct
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields
 
 _LENGTH = b"content-length"
-_LENGTH_LINE = re.compile(rb"\r\ncontent-length: (\d+)\r\n(?![ \t])")
+_END_OF_HEAD = b"\r\n\r\n"
+# A header that h11 neither rejects nor changes, except for the case of its name.
+_PLAIN_LINE = re.compile(rb"([\w-]++): ([!-~]++(?: [!-~]++)*+)")
 _DIGITS = re.compile(rb"\d{1,18}")
 # With these headers, the length alone does not determine how a request continues.
 _NOT_REUSABLE = frozenset({b"expect", b"transfer-encoding", b"upgrade"})
+# h11 interprets the values of these headers.
+_FIXED_VALUES = frozenset({b"connection", b"host"})
 # These limit the memory of an idle connection.
 _CACHED_BYTES_MAX = 4096
 _CACHED_FIELDS_MAX = 32
@@ -40,12 +47,11 @@ class RequestMark(enum.Enum):
 
 
 class _CachedHead(Struct, gc=False):
-    """A parsed head, and its bytes around the value of content-length."""
+    """A parsed head, and its lines: the request line, and one for each header."""
 
     head: RequestHead
     length_index: int
-    before: bytes
-    after: bytes
+    lines: list[bytes]
 
 
 class RequestParser:
@@ -108,15 +114,19 @@ class RequestParser:
 
     def _repeated_head(self, data: bytes) -> RequestHead | None:
         cached = self._cached
-        if cached is None or not data.startswith(cached.before):
+        end = data.find(_END_OF_HEAD, 0, _CACHED_BYTES_MAX)
+        if cached is None or end < 0:
             return None
-        digits = _DIGITS.match(data, len(cached.before))
-        if digits is None or not data.startswith(cached.after, digits.end()):
+        fields = _fields_like(cached, data[:end].split(b"\r\n"))
+        if fields is None:
             return None
-        head, fields = cached.head, cached.head.fields[:]
-        fields[cached.length_index] = _LENGTH, digits[0]
-        self._input = data[digits.end() + len(cached.after) :]
-        self._left_bytes, self.is_in_body = int(digits[0]), True
+        _, length = fields[cached.length_index]
+        if not _DIGITS.fullmatch(length):
+            return None
+        self._input = data[end + len(_END_OF_HEAD) :]
+        self._left_bytes = int(length)
+        self.is_in_body = True
+        head = cached.head
         return RequestHead(head.method, head.target, head.version, fields)
 
     def _new_head(self, data: bytes) -> RequestHead | bytes | RequestMark | None:
@@ -144,11 +154,27 @@ class RequestParser:
 def _cacheable(head: RequestHead, text: bytes) -> _CachedHead | None:
     if head.method != b"POST" or len(text) > _CACHED_BYTES_MAX:
         return None
-    names, lowered = [name for name, _ in head.fields], text.lower()
+    names = [name for name, _ in head.fields]
     if len(names) > _CACHED_FIELDS_MAX or not _NOT_REUSABLE.isdisjoint(names):
         return None
-    # h11 merges repeated lengths, so they are counted in the text.
-    if lowered.count(_LENGTH) != 1 or not (line := _LENGTH_LINE.search(lowered)):
+    lines = text.removesuffix(_END_OF_HEAD).split(b"\r\n")
+    # h11 joins folded lines, merges repeated lengths, and accepts lines that end without CR.
+    has_line_per_field = len(lines) == 1 + len(names) and b"\n" not in b"".join(lines)
+    if not has_line_per_field or _LENGTH not in names:
         return None
     copy = RequestHead(head.method, head.target, head.version, head.fields[:])
-    return _CachedHead(copy, names.index(_LENGTH), text[: line.start(1)], text[line.end(1) :])
+    return _CachedHead(copy, names.index(_LENGTH), lines)
+
+
+def _fields_like(cached: _CachedHead, lines: list[bytes]) -> Fields | None:
+    """Return the headers in the lines of a head, or None if they need h11."""
+    if len(lines) != len(cached.lines) or lines[0] != cached.lines[0]:
+        return None
+    fields = cached.head.fields[:]
+    for number in compress(count(), map(ne, lines, cached.lines)):
+        name, _ = fields[number - 1]
+        plain = _PLAIN_LINE.fullmatch(lines[number])
+        if plain is None or plain[1].lower() != name or name in _FIXED_VALUES:
+            return None
+        fields[number - 1] = name, plain[2]
+    return fields

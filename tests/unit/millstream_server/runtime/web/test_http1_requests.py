@@ -11,6 +11,8 @@ EXTRAS = [
     b"",
     b"authorization: Bearer a\r\n",
     b"authorization: Bearer b\r\n",
+    b"Authorization: Bearer  b \r\n",
+    b"connection: keep-alive\r\n",
     b"content-length: 3\r\n",
     b"x: 1\r\n content-length: 3\r\n",
     b" , 3\r\n",
@@ -60,12 +62,13 @@ def test_the_previous_request_does_not_change_how_a_request_is_parsed() -> None:
         assert parse(parser, *parts) == parse(RequestParser(), *parts)
 
 
-def test_a_head_that_differs_only_in_length_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_head_that_differs_only_in_values_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     parser = RequestParser()
-    parse(parser, request(b"3", b""))
+    parse(parser, request(b"3", b"Tenant: a\r\n"))
     monkeypatch.delattr(h11, "Connection")
     for length, more in ((b"4", b"d"), (b"10", b"defghij")):
         parser.start_next()
-        head = RequestHead(b"POST", b"/", b"1.1", [(b"host", b"node"), (b"content-length", length)])
-        events = parse(parser, request(length, b""), more)[::2]
+        fields = [(b"host", b"node"), (b"content-length", length), (b"tenant", more)]
+        head = RequestHead(b"POST", b"/", b"1.1", fields)
+        events = parse(parser, request(length, b"Tenant: %s\r\n" % more), more)[::2]
         assert events == [head, b"abc", more, RequestMark.END_OF_BODY]
