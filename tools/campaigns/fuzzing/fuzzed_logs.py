@@ -9,7 +9,7 @@ from millstream.record import compression
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.logs.entries.reader import EntryReader
-from millstream_server.logs.ingestion.loki.decoding import decode
+from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
 from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer
 from millstream_server.logs.ingestion.syslog.messages import (
     AHEAD_MS_MAX,
@@ -94,15 +94,17 @@ def check_push(data: bytes) -> None:
         (data, False, ""),
         (compression.compress(compression.SNAPPY, data), False, ""),
     ):
+        quick = decode_if_quick(body, is_json=is_json, encoding=encoding)
         try:
             push = decode(body, is_json=is_json, encoding=encoding)
         except ServiceError as error:
             error.message.encode()
+            assert quick is None
             continue
         assert bool(push.rejected) == bool(push.first_problem.encode())
         for stream in push.streams:
-            pushed = PushedStream(dict(stream.labels))
-            for entry in stream.entries:
+            pushed = PushedStream(dict(stream.labels.pairs))
+            for entry in stream.columns.entries():
                 timestamp_ms, nanos = divmod(entry.time_ns, 10**6)
                 assert 0 <= timestamp_ms <= TIMESTAMP_MS_MAX
                 assert pushed_nanos(pushed.headers(nanos, entry.metadata)) == nanos

@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Collection, Sequence
 from functools import partial
 from random import Random
+from typing import cast
 from zlib import crc32
 
-from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
-from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
+from millstream.record.columns import RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.record_pb2 import Header
 from millstream_metadata.image import TopicState
@@ -19,17 +19,17 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.batch_building import batches_of_lines, batches_of_records
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.appends import Append
 from millstream_server.cluster.node_calls import unless_fenced
-from millstream_server.logs.ingestion.writer import PartitionLines
+from millstream_server.logs.ingestion.partition_lines import PartitionLines
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.transport.client_tasks import results_of
 
-_DELTA_MS_MIN = -(1 << 31)
 # The options with which log lines are appended.
 _DEFAULT_OPTIONS = pb.PublishRequest()
 _ACKS = frozenset(pb.Acks.values())
@@ -97,8 +97,7 @@ class PublishHandler:
         ready builds the batches directly from the columns."""
         topic = self._routing.image.topic(name)
         size = lines.size_bytes
-        now_ms = self._clock.wall_ms()
-        times = [now_ms if time is None else time for time in lines.timestamps_ms]
+        times = _completed(lines.timestamps_ms, self._clock.wall_ms())
         is_valid = (
             size <= self._config.request_bytes_max
             and len(times) <= self._config.publish_records_max
@@ -108,9 +107,7 @@ class PublishHandler:
             if is_valid and topic and self._routing.remote_leader(topic, partition, False) is None:
                 self._appender.budget.take(size, self._config.throttle_retry_ms)
                 try:
-                    batches = _build_batches(
-                        lines.values, lines.keys, lines.headers, times, _DEFAULT_OPTIONS
-                    )
+                    batches = batches_of_lines(lines, times)
                     _, done = self._submit(
                         topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True
                     )
@@ -254,7 +251,7 @@ class PublishHandler:
             record.timestamp_ms if record.HasField("timestamp_ms") else now_ms for record in records
         ]
         append, done = self._submit(
-            topic, number, _build_batches(*_columns(records), times, request), request
+            topic, number, batches_of_records(*_columns(records), times, request), request
         )
         await done
         response = pb.PublishResponse(durability=append.durability)
@@ -310,11 +307,11 @@ def _request_of(topic: str, partition: int, lines: PartitionLines) -> pb.Publish
     shared = None
     template = b""
     for value, time, key, headers in zip(
-        lines.values, lines.timestamps_ms, lines.keys, lines.headers, strict=True
+        lines.values, lines.timestamps_ms, lines.keys, lines.headers.by_line(), strict=True
     ):
         if (key, headers) != shared:
             shared = key, headers
-            listed = [Header(name=name, value=content) for name, content in headers]
+            listed = [Header(name=name, value=content) for name, content in headers.decoded()]
             template = pb.PublishRecord(key=key, headers=listed).SerializeToString()  # type: ignore[arg-type]
         add(value=value, timestamp_ms=time).MergeFromString(template)
     return request
@@ -345,45 +342,11 @@ def _columns(
     return values, keys, headers
 
 
-def _build_batches(
-    values: Sequence[bytes | None],
-    keys: Sequence[bytes | None],
-    headers: Sequence[RecordHeaders],
-    times: Sequence[int],
-    request: pb.PublishRequest,
-) -> list[bytes]:
-    """Build one batch, or several if the timestamps are too far apart for a single batch."""
-    batches = []
-    begin = 0
-    total = len(times)
-    producer_id = request.producer_id
-    are_close = max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX
-    for end in range(total if are_close else 1, total + 1):
-        base = times[begin]
-        count = end - begin
-        if end < total and _DELTA_MS_MIN <= times[end] - base <= TIMESTAMP_DELTA_MS_MAX:
-            continue
-        own_keys = keys[begin:end]
-        own_times = times[begin:end]
-        own_headers = headers[begin:end]
-        payload = encode_records(
-            values[begin:end],
-            None if own_keys.count(None) == count else own_keys,
-            None if own_times.count(base) == count else [time - base for time in own_times],
-            own_headers if any(own_headers) else None,
-        )
-        batch = build_batch(
-            payload,
-            record_count=count,
-            base_timestamp_ms=base,
-            max_timestamp_ms=max(own_times),
-            producer_id=producer_id,
-            producer_epoch=request.producer_epoch,
-            base_sequence=(request.base_sequence + begin) % SEQUENCE_MODULUS if producer_id else 0,
-        )
-        batches.append(batch)
-        begin = end
-    return batches
+def _completed(timestamps_ms: list[int | None], now_ms: int) -> list[int]:
+    """Return the timestamps, with the current time for those that are None."""
+    if None not in timestamps_ms:
+        return cast("list[int]", timestamps_ms)
+    return list(map({None: now_ms}.get, timestamps_ms, timestamps_ms))  # type: ignore[arg-type]
 
 
 def _merge(

@@ -28,6 +28,8 @@ _BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,25
 # Brackets with at most this depth and size, such as a usual record, are matched in one step.
 _SHALLOW_DEPTH = 10
 _SHALLOW_BYTES = 32 * 1024
+#: The limit of a run of several elements.
+RUN_BYTES_MAX = 64 * 1024
 _QUOTE = ord('"')
 _OPENING = b"[{"
 _CLOSING = b"]}"
@@ -44,6 +46,12 @@ def _shallow_brackets() -> re.Pattern[bytes]:
         brackets = rb"[\[{]%s(?:(?:%s)%s)*+[\]}]" % (other, member, other)
         member = b"%s|%s" % (string, brackets)
     return re.compile(brackets, re.DOTALL)
+
+
+@cache
+def _run_of_brackets() -> re.Pattern[bytes]:
+    brackets = _shallow_brackets().pattern
+    return re.compile(rb"%s(?:[ \t\r\n]*+,[ \t\r\n]*+%s)*+" % (brackets, brackets), re.DOTALL)
 
 
 class JsonCursor:
@@ -65,6 +73,19 @@ class JsonCursor:
     def elements(self) -> Iterator[None]:
         """Stop at each element of the array at the cursor. The caller must consume each one."""
         return self._members(b"[", b"]")
+
+    def runs(self) -> Iterator[memoryview]:
+        """Consume the array at the cursor, and yield its elements in runs, with the commas between
+        them. A run that is larger than ``RUN_BYTES_MAX`` is a single element."""
+        for _ in self.elements():
+            self._skip_space()
+            begin = self._at
+            run = _run_of_brackets().match(self._data, begin, begin + RUN_BYTES_MAX)
+            if run:
+                self._at = run.end()
+                yield memoryview(self._data)[begin : self._at]
+            else:
+                yield self.value()
 
     def value(self) -> memoryview:
         """Consume the value at the cursor and return its text. Only its end is checked."""

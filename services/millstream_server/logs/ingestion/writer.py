@@ -3,7 +3,7 @@ ones::
 
     with store.writer(caller, len(request)) as writer:
         target = await writer.target(source)
-        await writer.add(target, line, timestamp_ms)
+        await writer.add_all(target, lines, timestamps_ms)
         await writer.finish()
 
 Senders drop a batch unless its error has one of a few statuses, and UNAVAILABLE is the only status
@@ -13,15 +13,17 @@ permanent. Every other error becomes UNAVAILABLE.
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Protocol, Self
+from operator import add
+from typing import Protocol, Self, cast
 
 from msgspec import Struct
 
-from millstream.record.columns import RecordHeaders
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, check_record_size, settings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders, LineHeaders
+from millstream_server.logs.ingestion.partition_lines import PartitionLines
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
@@ -63,27 +65,6 @@ def _unavailable(error: ServiceError) -> ServiceError:
     )
 
 
-class PartitionLines(Struct):
-    """Lines for one partition, as columns with one entry per line."""
-
-    values: list[bytes] = []
-    #: None stands for the time of the append.
-    timestamps_ms: list[int | None] = []
-    keys: list[bytes | None] = []
-    headers: list[RecordHeaders] = []
-    #: An upper bound of their size in a `Publish`.
-    size_bytes: int = 0
-
-    def __getitem__(self, part: slice) -> "PartitionLines":
-        return PartitionLines(
-            self.values[part],
-            self.timestamps_ms[part],
-            self.keys[part],
-            self.headers[part],
-            self.size_bytes,
-        )
-
-
 class LinePublisher(Protocol):
     """Appends records on the leaders of their partitions. The broker implements it."""
 
@@ -114,24 +95,14 @@ class LineSource(Struct, frozen=True):
 
     topic: str
     key: bytes | None
-    headers: RecordHeaders
-    shared_bytes: int
+    #: Selects the partition as a key does, and is not stored.
+    partition_key: bytes | None
+    headers: EncodedHeaders = EncodedHeaders()
 
     @classmethod
     def of(cls, topic: str, key: bytes | None, headers: Mapping[str, bytes | None]) -> Self:
-        """Measure the shared parts. The result may be cached for other requests."""
-        return cls.with_headers(topic, key, tuple(headers.items()))
-
-    @classmethod
-    def with_headers(cls, topic: str, key: bytes | None, headers: RecordHeaders) -> Self:
-        """Like ``of``, for headers whose names may repeat."""
-        sizes = [len(name.encode()) + len(value or b"") for name, value in headers]
-        return cls(topic, key, headers, len(key or b"") + sum(sizes))
-
-    @property
-    def framed_bytes(self) -> int:
-        """An upper bound of what a `Publish` needs for a record, apart from its value."""
-        return self.shared_bytes + _RECORD_FRAMING_BYTES + _HEADER_FRAMING_BYTES * len(self.headers)
+        """Encode the headers. The result may be cached for other requests."""
+        return cls(topic, key, key, EncodedHeaders.of(tuple(headers.items())))
 
 
 class LineTarget(Struct, frozen=True):
@@ -144,7 +115,8 @@ class LineTarget(Struct, frozen=True):
     @property
     def line_bytes_max(self) -> int:
         """The size of the largest line that the topic accepts."""
-        return self.settings.max_message_bytes - self.source.shared_bytes
+        source = self.source
+        return self.settings.max_message_bytes - len(source.key or b"") - source.headers.size_bytes
 
 
 class LineStore(Struct, frozen=True):
@@ -184,7 +156,7 @@ class LineWriter:
         self._has_stored = False
         # Half of the request size limit is reserved for the request's other fields.
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
-        self._topics: dict[str, TopicState | ServiceError] = {}
+        self._topics: dict[str, tuple[TopicState, TopicSettings] | ServiceError] = {}
         # One request per partition, so that a rejected request has stored nothing.
         self._portion: dict[tuple[str, int], PartitionLines] = {}
         self._portion_records = 0
@@ -197,16 +169,18 @@ class LineWriter:
         if name not in self._topics:
             try:
                 await self._caller.access.check(topics([name]))
-                self._topics[name] = await store.publisher.writable_topic(name, self._caller)
+                topic = await store.publisher.writable_topic(name, self._caller)
+                self._topics[name] = topic, settings(topic.configs, store.topic_defaults)
             except ServiceError as error:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:
                     raise _unavailable(error) from None
                 self._topics[name] = without_tracebacks(error)
-        topic = self._topics[name]
-        if isinstance(topic, ServiceError):
-            return topic
-        partition = store.publisher.partition_for(topic, source.key)
-        return LineTarget(source, partition, settings(topic.configs, store.topic_defaults))
+        found = self._topics[name]
+        if isinstance(found, ServiceError):
+            return found
+        topic, topic_settings = found
+        partition = store.publisher.partition_for(topic, source.partition_key)
+        return LineTarget(source, partition, topic_settings)
 
     async def submit_to_worker(self, task: bytes) -> bytes:
         """Return a conversion worker's result for a task."""
@@ -215,40 +189,37 @@ class LineWriter:
         except ServiceError as error:
             raise _unavailable(error) from None
 
-    async def add(self, target: LineTarget, line: bytes, timestamp_ms: int | None) -> None:
-        """Add a line or reject it, first publishing the current portion if it is full."""
-        try:
-            self._check(target, line, timestamp_ms)
-        except ServiceError as error:
-            self.reject(1, error)
-            return
-        size = target.source.framed_bytes + len(line)
-        if not self._has_space(1, size):
-            await self._flush()
-        self._extend(target, (line,), (timestamp_ms,), size)
-
     async def add_all(
-        self, target: LineTarget, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
+        self,
+        target: LineTarget,
+        lines: Sequence[bytes],
+        timestamps_ms: Sequence[int | None],
+        headers: LineHeaders | None = None,
     ) -> None:
-        """Like ``add`` for each line, but much cheaper."""
+        """Add lines, and publish each portion that becomes full. Lines that would make the leader
+        reject their whole portion are rejected here. ``headers`` replace those of the source."""
         if time_is_up():
             await yield_time_slice()
-        if not lines:
+        count = len(lines)
+        if not count:
             return
-        lengths = list(map(len, lines))
-        size = len(lines) * target.source.framed_bytes + sum(lengths)
-        if (
-            self._has_space(len(lines), size)
-            and max(lengths) <= target.line_bytes_max
-            and self._are_in_bounds(target, timestamps_ms)
-        ):
-            self._extend(target, lines, timestamps_ms, size)
-        elif len(lines) > 1:
-            middle = len(lines) // 2
-            await self.add_all(target, lines[:middle], timestamps_ms[:middle])
-            await self.add_all(target, lines[middle:], timestamps_ms[middle:])
+        if headers is None:
+            headers = target.source.headers.repeated(count)
+        key_bytes = len(target.source.key or b"")
+        sizes = list(map(add, map(len, lines), headers.sizes()))
+        size = sum(sizes) + count * (key_bytes + _RECORD_FRAMING_BYTES)
+        size += headers.header_count() * _HEADER_FRAMING_BYTES
+        error = self._error_of_any(target.settings, key_bytes + max(sizes), timestamps_ms)
+        has_space = self._has_space(count, size)
+        if count > 1 and (error or not has_space):
+            for half in (slice(count // 2), slice(count // 2, count)):
+                await self.add_all(target, lines[half], timestamps_ms[half], headers[half])
+        elif error:
+            self.reject(1, error)
         else:
-            await self.add(target, lines[0], timestamps_ms[0])
+            if not has_space:
+                await self._flush()
+            self._extend(target, lines, timestamps_ms, headers, size)
 
     def reject(self, count: int, error: ServiceError) -> None:
         """Count lines that can never be stored."""
@@ -262,21 +233,24 @@ class LineWriter:
         if self.first_error is not None and not self._has_stored:
             raise self.first_error
 
-    def _check(self, target: LineTarget, line: bytes, timestamp_ms: int | None) -> None:
-        """Raise ServiceError for a line that would make the leader reject its whole portion."""
-        check_record_size(target.source.shared_bytes + len(line), target.settings.max_message_bytes)
-        bounds = target.settings.timestamp_bounds
-        if bounds is None or timestamp_ms is None:
-            return
-        if violation := bounds.violation(timestamp_ms, self._store.clock.wall_ms()):
-            raise ServiceError(Reason.INVALID_REQUEST, violation)
-
-    def _are_in_bounds(self, target: LineTarget, timestamps_ms: Sequence[int | None]) -> bool:
-        bounds = target.settings.timestamp_bounds
+    def _error_of_any(
+        self, topic: TopicSettings, largest_bytes: int, timestamps_ms: Sequence[int | None]
+    ) -> ServiceError | None:
+        """Return the error for a line that the topic does not accept, if there is such a line."""
+        try:
+            check_record_size(largest_bytes, topic.max_message_bytes)
+        except ServiceError as error:
+            return without_tracebacks(error)
+        bounds = topic.timestamp_bounds
         if bounds is None:
-            return True
+            return None
+        stated_ms = cast("set[int]", set(timestamps_ms) - {None})
+        if not stated_ms:
+            return None
         now_ms = self._store.clock.wall_ms()
-        return not any(bounds.violation(time, now_ms) for time in timestamps_ms if time is not None)
+        too_early = bounds.violation(min(stated_ms), now_ms)
+        violation = too_early or bounds.violation(max(stated_ms), now_ms)
+        return ServiceError(Reason.INVALID_REQUEST, violation) if violation else None
 
     def _has_space(self, count: int, size: int) -> bool:
         return (
@@ -289,6 +263,7 @@ class LineWriter:
         target: LineTarget,
         values: Sequence[bytes],
         timestamps_ms: Sequence[int | None],
+        headers: LineHeaders,
         size: int,
     ) -> None:
         source = target.source
@@ -299,7 +274,7 @@ class LineWriter:
         lines.values += values
         lines.timestamps_ms += timestamps_ms
         lines.keys += [source.key] * count
-        lines.headers += [source.headers] * count
+        lines.headers.extend(headers)
         lines.size_bytes += size
         self._portion_records += count
         self._portion_bytes += size

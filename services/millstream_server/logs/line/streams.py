@@ -96,22 +96,24 @@ class PushedStream:
         level = labels.get(DETECTED_LEVEL, UNKNOWN_LEVEL)
         if level != UNKNOWN_LEVEL and LEVEL.header_names.isdisjoint(labels):
             added[LEVEL.name] = level
-        self._shared = _encoded((labels | added).items())
-        self._header_template = b"%d,%d,%%d" % (len(labels), len(added))
+        #: The first two parts of the headers.
+        self.shared_headers = _encoded((labels | added).items())
+        #: The value of ``STREAM_HEADER``, with ``%d`` for the nanoseconds.
+        self.mark_template = b"%d,%d,%%d" % (len(labels), len(added))
 
     def headers(self, nanos: int, metadata: Iterable[tuple[str, str]] = ()) -> Headers:
         """Return the headers of a line whose time is ``nanos`` after its record's timestamp."""
         if not metadata:
-            return (*self._shared, (STREAM_HEADER, self._header_template % nanos))
+            return (*self.shared_headers, (STREAM_HEADER, self.mark_template % nanos))
         pairs = dict(metadata)
         # Loki keeps the level as metadata, so lines that were exported from it have it there.
         if DETECTED_LEVEL not in self._labels and (level := pairs.pop(DETECTED_LEVEL, "")):
             stream = PushedStream(self._labels | {DETECTED_LEVEL: level})
             return stream.headers(nanos, pairs.items())
         return (
-            *self._shared,
+            *self.shared_headers,
             *_encoded(pairs.items()),
-            (STREAM_HEADER, self._header_template % nanos),
+            (STREAM_HEADER, self.mark_template % nanos),
         )
 
 

@@ -4,16 +4,34 @@ import zlib
 
 import grpc
 
+from millstream.record import compression
 from millstream.transport.messages import MessageFault
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.loki.json_push import decode_json
 from millstream_server.logs.ingestion.loki.protobuf_push import decode_protobuf
-from millstream_server.logs.ingestion.loki.push import LokiPush, too_large
+from millstream_server.logs.ingestion.loki.push import LokiPush, TooSlowForEventLoopError, too_large
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 
 DECOMPRESSED_BYTES_MAX = 32 * 1024 * 1024
 _LIMIT = f"{DECOMPRESSED_BYTES_MAX >> 20} MiB after decompression"
 _PROTOBUF = "Protobuf with Snappy (for JSON, send content-type: application/json)"
+# The sizes after decompression up to which the event loop tries to decode a push.
+_ON_LOOP_PROTOBUF_BYTES_MAX = 256 * 1024
+_ON_LOOP_JSON_BYTES_MAX = 16 * 1024
+
+
+def decode_if_quick(body: bytes, *, is_json: bool, encoding: str) -> LokiPush | None:
+    """Decode a small body on the event loop, which costs far less than passing it to a thread.
+    Returns None if the body is slow to decode or malformed, so that it needs ``decode``."""
+    try:
+        if is_json and not encoding and len(body) <= _ON_LOOP_JSON_BYTES_MAX:
+            return decode_json(body, is_on_loop=True)
+        if not is_json and encoding in ("", "snappy"):
+            data = compression.decompress(compression.SNAPPY, body, _ON_LOOP_PROTOBUF_BYTES_MAX)
+            return decode_protobuf(data, is_on_loop=True)
+    except (TooSlowForEventLoopError, compression.DecompressionError, ValueError):
+        pass
+    return None
 
 
 def decode(body: bytes, *, is_json: bool, encoding: str) -> LokiPush:

@@ -1,33 +1,52 @@
-"""Decodes a push in JSON, one entry at a time. This module does no I/O.
+"""Decodes a push in JSON. This module does no I/O.
 
 A stream has ``stream`` and ``values``, or the older ``labels`` and ``entries``, which
 python-logging-loki sends by default. Other fields are ignored::
 
     {"streams": [{"stream": {"app": "cart"}, "values": [["1769860800000000000", "no stock"]]}]}
+
+Entries are parsed in runs. If a run has anything but valid entries of strings, its entries are
+parsed one at a time, by a slower parser that accepts more.
 """
 
 import json
 from itertools import islice
+from operator import attrgetter
 from typing import Any
 
+import msgspec
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
+from millstream_server.logs.ingestion.json_cursor import (
+    PARSED_BYTES_MAX,
+    RUN_BYTES_MAX,
+    JsonCursor,
+)
+from millstream_server.logs.ingestion.loki.headers import Pairs
+from millstream_server.logs.ingestion.loki.labels import parse_labels
 from millstream_server.logs.ingestion.loki.push import (
     OVERFLOW,
+    EntryColumns,
     LokiPush,
-    Pairs,
     PushEntry,
     checked_time,
-    parse_labels,
+    need_no_correction,
 )
 
+
+class _UsualEntry(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
+    time: str
+    line: str
+    metadata: dict[str, str] = {}
+
+
+_parse_usual = msgspec.json.Decoder(list[_UsualEntry]).decode
 _parse = json.JSONDecoder(strict=False).decode
 
 
-def decode_json(body: bytes) -> LokiPush:
-    """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push = LokiPush(len(body))
+def decode_json(body: bytes, *, is_on_loop: bool = False) -> LokiPush:
+    """Decode a body. Raises ValueError if it is malformed, and the errors of ``LokiPush``."""
+    push = LokiPush(len(body), is_on_loop)
     cursor = JsonCursor(body)
     has_streams = False
     for name in cursor.names():
@@ -47,12 +66,12 @@ def decode_json(body: bytes) -> LokiPush:
 
 def _add_stream(push: LokiPush, cursor: JsonCursor) -> None:
     labels = None
-    entries: list[PushEntry] = []
+    columns = EntryColumns()
     has_entries = False
     for name in cursor.names():
         if name in ("values", "entries") and not has_entries:
             has_entries = True
-            entries = _entries(push, cursor)
+            columns = _entries(push, cursor)
             continue
         if name in ("values", "entries"):
             raise ValueError("a stream has two lists of entries")
@@ -62,22 +81,47 @@ def _add_stream(push: LokiPush, cursor: JsonCursor) -> None:
             labels = text
     if not has_entries:
         raise ValueError('a stream has no field "values"')
+    push.add(_labels, b"{}" if labels is None else bytes(labels), columns)
+
+
+def _entries(push: LokiPush, cursor: JsonCursor) -> EntryColumns:
+    columns = EntryColumns()
+    for run in cursor.runs():
+        if len(run) > RUN_BYTES_MAX:
+            _add_entry(push, run, columns)
+            continue
+        array = b"[%b]" % run
+        usual = _usual_entries(array)
+        if usual is not None:
+            push.count_parts(len(usual) + sum(map(len, usual.metadata)))
+            columns.extend(usual)
+            continue
+        in_run = JsonCursor(array)
+        for _ in in_run.elements():
+            _add_entry(push, in_run.value(), columns)
+    return columns
+
+
+def _usual_entries(array: bytes) -> EntryColumns | None:
+    """Return the entries of an array, or None if any needs ``_add_entry``."""
     try:
-        push.add(() if labels is None else _labels(push, _parsed(labels)), entries)
+        entries = _parse_usual(array)
+        times = list(map(attrgetter("time"), entries))
+        times_ns = list(map(int, times))
+    except ValueError:
+        return None
+    metadata: list[Pairs] = list(map(tuple, map(dict.items, map(attrgetter("metadata"), entries))))
+    if not "".join(times).isdecimal() or not need_no_correction(times_ns, metadata):
+        return None
+    return EntryColumns(times_ns, list(map(str.encode, map(attrgetter("line"), entries))), metadata)
+
+
+def _add_entry(push: LokiPush, text: memoryview, columns: EntryColumns) -> None:
+    push.count_part()
+    try:
+        columns.append(_entry(push, _parsed_entry(text)))
     except ValueError as problem:
-        push.reject(len(entries), problem)
-
-
-def _entries(push: LokiPush, cursor: JsonCursor) -> list[PushEntry]:
-    entries = []
-    for _ in cursor.elements():
-        push.count_part()
-        text = cursor.value()
-        try:
-            entries.append(_entry(push, _parsed_entry(text)))
-        except ValueError as problem:
-            push.reject(1, problem)
-    return entries
+        push.reject(1, problem)
 
 
 def _entry(push: LokiPush, value: Any) -> PushEntry:
@@ -99,7 +143,8 @@ def _of_rfc_3339(text: str) -> int:
         raise ValueError(f"the time {text!r:.50} is not in the format of RFC 3339") from None
 
 
-def _labels(push: LokiPush, value: Any) -> Pairs:
+def _labels(push: LokiPush, text: bytes) -> Pairs:
+    value = _parsed(memoryview(text))
     if isinstance(value, str):
         return push.pairs(parse_labels(_encoded(value)))
     return _pairs(push, value)

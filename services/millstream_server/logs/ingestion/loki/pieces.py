@@ -3,8 +3,9 @@
 import re
 from collections.abc import Iterator
 
-from millstream_server.logs.ingestion.loki.push import Pairs, PushEntry
-from millstream_server.logs.ingestion.writer import LineSource
+from millstream_server.logs.ingestion.encoded_headers import EncodedHeaders
+from millstream_server.logs.ingestion.loki.headers import Pairs
+from millstream_server.logs.ingestion.loki.push import PushEntry
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.levels import LEVEL
@@ -25,30 +26,29 @@ _LEVEL_MEMBER = re.compile(
 
 def records_of(
     entry: PushEntry, stream: PushedStream, topic: str, bytes_max: int
-) -> Iterator[tuple[LineSource, bytes]]:
-    """Yield one record, or the pieces of an entry that is too large.
+) -> Iterator[tuple[EncodedHeaders, bytes]]:
+    """Yield the headers and the value of one record, or of each piece of a large entry.
 
     Every piece repeats the headers, so they may take only half of a record. The largest metadata
     pairs follow as lines ``name=value`` if necessary. If the labels alone take more, the entry
     remains whole, and the writer rejects it.
     """
 
-    def source_with(metadata: Pairs) -> LineSource:
-        headers = stream.headers(entry.time_ns % NANOS_PER_MS, metadata)
-        return LineSource.with_headers(topic, None, tuple(headers))
+    def headers_with(metadata: Pairs) -> EncodedHeaders:
+        return EncodedHeaders.of(stream.headers(entry.time_ns % NANOS_PER_MS, metadata))
 
-    source = source_with(entry.metadata)
-    if source.shared_bytes + len(entry.line) <= bytes_max:
-        yield source, entry.line
+    headers = headers_with(entry.metadata)
+    if headers.size_bytes + len(entry.line) <= bytes_max:
+        yield headers, entry.line
         return
     lines = [entry.line]
     kept = [(SPLIT_HEADER, new_split_id())]
-    level = _level_of(source, entry.line)
+    level = _level_of(topic, headers, entry.line)
     if level != UNKNOWN_LEVEL:
         kept.append((DETECTED_LEVEL, level))
-    free_bytes = bytes_max // 2 - source_with(tuple(kept)).shared_bytes
+    free_bytes = bytes_max // 2 - headers_with(tuple(kept)).size_bytes
     if free_bytes < 0:
-        yield source, entry.line
+        yield headers, entry.line
         return
     for name, value in sorted(entry.metadata, key=lambda pair: sum(map(len, pair))):
         text = f"{name}={value}".encode()
@@ -59,15 +59,15 @@ def records_of(
             free_bytes -= size
         else:
             lines.append(text)
-    source = source_with(tuple(kept))
+    headers = headers_with(tuple(kept))
     for line in lines:
-        for piece in pieces_of(line, bytes_max - source.shared_bytes):
-            yield source, piece
+        for piece in pieces_of(line, bytes_max - headers.size_bytes):
+            yield headers, piece
 
 
-def _level_of(source: LineSource, line: bytes) -> str:
+def _level_of(topic: str, headers: EncodedHeaders, line: bytes) -> str:
     """Return a line's ``detected_level``, which the text of its pieces no longer states."""
     text = line[:_END_BYTES]
     if text.startswith(b"{") and (member := _LEVEL_MEMBER.search(text + line[-_END_BYTES:])):
         text = b"{%s}" % member[0]
-    return stream_label(ParsedLine(source.topic, None, text, source.headers), DETECTED_LEVEL)
+    return stream_label(ParsedLine(topic, None, text, headers.decoded()), DETECTED_LEVEL)

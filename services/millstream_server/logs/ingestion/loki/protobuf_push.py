@@ -1,18 +1,32 @@
-"""Decodes a push in Protobuf, one field at a time. This module does no I/O.
+"""Decodes a push in Protobuf. This module does no I/O.
 
-Protobuf's own parser would hold the GIL for the whole body, and reject lines that are not UTF-8.
+Protobuf's parser holds the GIL for a whole message, and fails on its first bad value. It therefore
+gets a stream in *slices* of limited size. A slice ends before bytes that look like the start of an
+entry. A line may contain such bytes too, but the slice then ends within a field, and the parser
+fails.
+
+If the parser fails, or an entry is invalid or needs a correction, the slice is decoded one field at
+a time. That rejects only the invalid entries, each with its reason.
 """
 
+import re
 from collections.abc import Iterator
+from itertools import repeat
+from operator import add, attrgetter, mul
+from typing import Any
 
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from millstream_server.logs.ingestion.loki.headers import Pairs
+from millstream_server.logs.ingestion.loki.labels import parse_labels
 from millstream_server.logs.ingestion.loki.push import (
+    EntryColumns,
     LokiPush,
     PushEntry,
     checked_time,
-    parse_labels,
+    need_no_correction,
 )
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
@@ -29,34 +43,131 @@ _METADATA = delimited_tag(3)
 _NAME = delimited_tag(1)
 _VALUE = delimited_tag(2)
 
+_SLICE_BYTES = 128 * 1024
+_SLICE_BYTES_MAX = 256 * 1024
+# The tag and the length of an entry, those of its time, and the tag of the seconds.
+_ENTRY_START = re.compile(rb"\x12[\x80-\xff]{0,4}[\x00-\x7f]\x0a[\x02-\x11]\x08")
+_GET_TIME = attrgetter("time")
+_GET_SECONDS = attrgetter("seconds")
+_GET_NANOS = attrgetter("nanos")
+_GET_LINE = attrgetter("line")
+_GET_METADATA = attrgetter("metadata")
+_GET_PAIR = attrgetter("name", "value")
 
-def decode_protobuf(body: bytes) -> LokiPush:
-    """Decode a body. Raises ValueError if it is malformed, and ServiceError if it is too large."""
-    push = LokiPush(len(body))
+
+def _stream_type() -> Any:
+    """Return Loki's ``StreamAdapter``. Its labels and lines are bytes, because they need not be
+    UTF-8. Its labels are repeated, so that empty labels differ from absent labels."""
+    field = descriptor_pb2.FieldDescriptorProto
+    file = descriptor_pb2.FileDescriptorProto(name="loki_push.proto", syntax="proto3")
+    time = file.message_type.add(name="Time")
+    time.field.add(name="seconds", number=1, type=field.TYPE_INT64)
+    time.field.add(name="nanos", number=2, type=field.TYPE_INT32)
+    pair = file.message_type.add(name="Pair")
+    pair.field.add(name="name", number=1, type=field.TYPE_STRING)
+    pair.field.add(name="value", number=2, type=field.TYPE_STRING)
+    entry = file.message_type.add(name="Entry")
+    entry.field.add(name="time", number=1, type_name="Time")
+    entry.field.add(name="line", number=2, type=field.TYPE_BYTES)
+    entry.field.add(name="metadata", number=3, type_name="Pair", label=field.LABEL_REPEATED)
+    stream = file.message_type.add(name="Stream")
+    stream.field.add(name="labels", number=1, type=field.TYPE_BYTES, label=field.LABEL_REPEATED)
+    stream.field.add(name="entries", number=2, type_name="Entry", label=field.LABEL_REPEATED)
+    pool = descriptor_pool.DescriptorPool()
+    pool.Add(file)
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName("Stream"))
+
+
+_parse_stream = _stream_type().FromString
+
+
+def decode_protobuf(body: bytes, *, is_on_loop: bool = False) -> LokiPush:
+    """Decode a body. Raises ValueError if it is malformed, and the errors of ``LokiPush``."""
+    push = LokiPush(len(body), is_on_loop)
     data = memoryview(body)
     for tag, begin, end in fields(data):
         push.count_part()
         if tag == _STREAM:
-            _add_stream(push, data[begin:end])
+            _StreamDecoder(push, data[begin:end]).run()
     return push
 
 
-def _add_stream(push: LokiPush, data: memoryview) -> None:
-    labels = b"{}"
-    entries = []
-    for tag, begin, end in fields(data):
-        push.count_part()
-        if tag == _LABELS:
-            labels = bytes(data[begin:end])
-        elif tag == _ENTRY:
-            try:
-                entries.append(_entry(push, data[begin:end]))
-            except ValueError as problem:
-                push.reject(1, problem)
-    try:
-        push.add(push.pairs(parse_labels(labels)), entries)
-    except ValueError as problem:
-        push.reject(len(entries), problem)
+class _StreamDecoder:
+    """Adds one stream to a push."""
+
+    def __init__(self, push: LokiPush, data: memoryview) -> None:
+        self._push = push
+        self._data = data
+        self._label_text = b"{}"
+        self._columns = EntryColumns()
+
+    def run(self) -> None:
+        at = 0
+        while at < len(self._data):
+            end = self._end_of_slice(at)
+            if end is not None and self._add_in_bulk(at, end):
+                at = end
+            else:
+                at = self._add_fields(at, at + _SLICE_BYTES)
+        self._push.add(_labels, self._label_text, self._columns)
+
+    def _end_of_slice(self, begin: int) -> int | None:
+        """Return a likely end of a field, or None if a slice would be too large."""
+        data = self._data
+        if len(data) - begin <= _SLICE_BYTES_MAX:
+            return len(data)
+        found = _ENTRY_START.search(data, begin + _SLICE_BYTES, begin + _SLICE_BYTES_MAX)
+        return found.start() if found else None
+
+    def _add_in_bulk(self, begin: int, end: int) -> bool:
+        """Add the fields of a slice, or return False and add nothing."""
+        try:
+            stream = _parse_stream(bytes(self._data[begin:end]))
+        except DecodeError:
+            return False
+        push = self._push
+        push.expect_work(len(stream.entries))
+        entries = stream.entries[:]
+        if not entries:
+            return False
+        times = list(map(_GET_TIME, entries))
+        whole_seconds_ns = map(mul, map(_GET_SECONDS, times), repeat(10**9))
+        times_ns = list(map(add, whole_seconds_ns, map(_GET_NANOS, times)))
+        pair_lists = list(map(_GET_METADATA, entries))
+        pair_count = sum(map(len, pair_lists))
+        metadata: list[Pairs] = [()] * len(entries)
+        if pair_count:
+            push.expect_work(pair_count)
+            metadata = list(map(tuple, map(map, repeat(_GET_PAIR), pair_lists)))
+        if not need_no_correction(times_ns, metadata):
+            return False
+        label_texts = stream.labels
+        push.count_parts(len(label_texts) + len(entries) + pair_count)
+        if label_texts:
+            self._label_text = label_texts[-1]
+        self._columns.extend(EntryColumns(times_ns, list(map(_GET_LINE, entries)), metadata))
+        return True
+
+    def _add_fields(self, at: int, end_min: int) -> int:
+        """Add one field after another until ``end_min`` is reached. Returns the next position."""
+        push = self._push
+        data = self._data
+        for tag, begin, end in fields(data, at):
+            push.count_part()
+            if tag == _LABELS:
+                self._label_text = bytes(data[begin:end])
+            elif tag == _ENTRY:
+                try:
+                    self._columns.append(_entry(push, data[begin:end]))
+                except ValueError as problem:
+                    push.reject(1, problem)
+            if end >= end_min:
+                return end
+        return len(data)
+
+
+def _labels(push: LokiPush, text: bytes) -> Pairs:
+    return push.pairs(parse_labels(text))
 
 
 def _entry(push: LokiPush, data: memoryview) -> PushEntry:

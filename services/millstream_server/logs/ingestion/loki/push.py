@@ -1,12 +1,15 @@
 """The decoded form of a push, and its limits. This module does no I/O."""
 
 import json
-import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
+from operator import itemgetter
 
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.loki.headers import Pairs
+from millstream_server.logs.ingestion.loki.labels import StreamLabels
 
 #: The limit of the streams, entries, labels and metadata pairs of a push, counted together.
 PARTS_MAX = 1_000_000
@@ -18,19 +21,24 @@ OVERFLOW = "_overflow"
 _PART_BYTES = 150
 # Every record repeats its labels, so a small push could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 256 * 1024 * 1024
-_LABELS_BYTES_MAX = 512 * 1024
 # A current time in a larger unit falls in early 1970, where retention would delete the line.
 _TIMES_NS = range(10**16, 2**63)
-_STRING = rb'"((?:[^"\\]++|\\.)*+)"'
-_LABEL = re.compile(rb'\s*+(?:([^\s"=,{}!~]++)|%s)\s*+=\s*+%s\s*+(?:,|\Z)' % (_STRING, _STRING))
-# winston-loki always starts with the level, and escapes nothing.
-_WINSTON_START = b'{level="'
-_WINSTON_NAME = re.compile(rb'",([^",]*)="')
-# The escapes of Go's string literals.
-_ESCAPE = re.compile(rb"\\(x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}|[0-3][0-7]{2}|.)")
-_ESCAPED = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
+# The event loop decodes a push with at most this many parts, which takes a few milliseconds. A part
+# that is not decoded in bulk counts as several.
+_ON_LOOP_PARTS_MAX = 4096
+_SINGLE_PART_WEIGHT = 8
+# An agent repeats the labels of its streams in every push.
+_CACHED_STREAMS_MAX = 4096
+_CACHED_LABELS_MAX = 32
+_CACHED_TEXT_BYTES_MAX = 1024
 
-Pairs = tuple[tuple[str, str], ...]
+#: Returns the labels that a text in one format states. Raises ValueError.
+LabelParser = Callable[["LokiPush", bytes], Pairs]
+_cached_labels: dict[tuple[LabelParser, bytes], StreamLabels] = {}
+
+
+class TooSlowForEventLoopError(Exception):
+    """The push must be decoded on a thread."""
 
 
 class PushEntry(Struct, gc=False):
@@ -41,11 +49,41 @@ class PushEntry(Struct, gc=False):
     metadata: Pairs = ()
 
 
+class EntryColumns(Struct, gc=False):
+    """Consecutive entries of a stream, as columns with one item per entry."""
+
+    times_ns: list[int] = []
+    lines: list[bytes] = []
+    metadata: list[Pairs] = []
+
+    def __len__(self) -> int:
+        return len(self.lines)
+
+    def __getitem__(self, part: slice) -> "EntryColumns":
+        return EntryColumns(self.times_ns[part], self.lines[part], self.metadata[part])
+
+    def entries(self) -> Iterable[PushEntry]:
+        """Return the entries one by one."""
+        return map(PushEntry, self.times_ns, self.lines, self.metadata)
+
+    def append(self, entry: PushEntry) -> None:
+        """Add one entry."""
+        self.times_ns.append(entry.time_ns)
+        self.lines.append(entry.line)
+        self.metadata.append(entry.metadata)
+
+    def extend(self, later: "EntryColumns") -> None:
+        """Add many entries."""
+        self.times_ns += later.times_ns
+        self.lines += later.lines
+        self.metadata += later.metadata
+
+
 class PushStream(Struct, gc=False):
     """Entries that have the same labels."""
 
-    labels: Pairs
-    entries: list[PushEntry]
+    labels: StreamLabels
+    columns: EntryColumns
 
 
 class LokiPush(Struct):
@@ -53,11 +91,14 @@ class LokiPush(Struct):
 
     #: The size of the decompressed body.
     body_bytes: int
+    #: If True, the methods also raise TooSlowForEventLoopError.
+    is_on_loop: bool = False
     streams: list[PushStream] = []
     #: The number of invalid entries, and the reason for the first.
     rejected: int = 0
     first_problem: str = ""
     _parts: int = 0
+    _weighted_parts: int = 0
     _repeated_bytes: int = 0
 
     @property
@@ -67,9 +108,20 @@ class LokiPush(Struct):
 
     def count_part(self) -> None:
         """Count a part of the request, whether it is valid or not."""
-        self._parts += 1
+        self.expect_work(_SINGLE_PART_WEIGHT)
+        self.count_parts(1)
+
+    def count_parts(self, count: int) -> None:
+        """Count parts that were decoded in bulk."""
+        self._parts += count
         if self._parts > PARTS_MAX:
             raise too_large(f"{PARTS_MAX:,} streams, entries, labels and metadata pairs")
+
+    def expect_work(self, parts: int) -> None:
+        """Announce work that takes as long as decoding this many parts in bulk."""
+        self._weighted_parts += parts
+        if self.is_on_loop and self._weighted_parts > _ON_LOOP_PARTS_MAX:
+            raise TooSlowForEventLoopError
 
     def pairs(self, pairs: Iterable[tuple[bytes, bytes]]) -> Pairs:
         """Return labels or metadata."""
@@ -83,13 +135,31 @@ class LokiPush(Struct):
             result[PAIRS_MAX:] = [(OVERFLOW, "".join(parts))]
         return tuple(result)
 
-    def add(self, labels: Pairs, entries: list[PushEntry]) -> None:
-        """Add a stream, unless it is empty."""
-        self._repeated_bytes += len(entries) * sum(len(name) + len(value) for name, value in labels)
+    def add(self, parse: LabelParser, label_text: bytes, columns: EntryColumns) -> None:
+        """Add a stream unless it is empty, or reject its entries if its labels are invalid."""
+        try:
+            labels = self._labels(parse, label_text)
+        except ValueError as problem:
+            self.reject(len(columns), problem)
+            return
+        self._repeated_bytes += len(columns) * labels.length
         if self._repeated_bytes > _REPEATED_BYTES_MAX:
             raise too_large(f"{_REPEATED_BYTES_MAX >> 20} MiB of labels, counted once per line")
-        if entries:
-            self.streams.append(PushStream(labels, entries))
+        if columns:
+            self.streams.append(PushStream(labels, columns))
+
+    def _labels(self, parse: LabelParser, text: bytes) -> StreamLabels:
+        labels = _cached_labels.get((parse, text))
+        if labels is not None:
+            self.count_parts(len(labels.pairs))
+            return labels
+        self.expect_work(len(text))
+        labels = StreamLabels.of(parse(self, text))
+        if len(text) <= _CACHED_TEXT_BYTES_MAX and len(labels.pairs) <= _CACHED_LABELS_MAX:
+            if len(_cached_labels) >= _CACHED_STREAMS_MAX:
+                _cached_labels.clear()
+            _cached_labels[parse, text] = labels
+        return labels
 
     def reject(self, count: int, problem: ValueError) -> None:
         """Count invalid entries."""
@@ -111,33 +181,12 @@ def checked_time(time_ns: int) -> int:
     return time_ns
 
 
-def parse_labels(text: bytes) -> Iterable[tuple[bytes, bytes]]:
-    """Return the pairs of a string such as ``{a="b", c="d"}``. Raises ValueError."""
-    if len(text) > _LABELS_BYTES_MAX:
-        raise ValueError(f"the labels of a stream have more than {_LABELS_BYTES_MAX} bytes")
-    text = text.strip()
-    inner = text[1:-1].rstrip()
-    at = 0
-    pairs = []
-    while found := _LABEL.match(inner, at):
-        name = found[1] or _ESCAPE.sub(_unescaped, found[2])
-        pairs.append((name, _ESCAPE.sub(_unescaped, found[3])))
-        at = found.end()
-    if at == len(inner) and text[:1] + text[-1:] == b"{}":
-        return pairs
-    if text.startswith(_WINSTON_START) and text.endswith(b'"}'):
-        parts = [b"level", *_WINSTON_NAME.split(text[len(_WINSTON_START) : -2])]
-        return zip(parts[::2], parts[1::2], strict=True)
-    shown = text[:200].decode(errors="replace")
-    raise ValueError(f'the labels {shown!r} do not have the form {{name="value", ...}}')
-
-
-def _unescaped(found: re.Match[bytes]) -> bytes:
-    code = found[1]
-    if len(code) == 1:  # Some senders do not escape backslashes, as in a path of Windows.
-        return bytes([_ESCAPED[code[0]]]) if code[0] in _ESCAPED else found[0]
-    if code.isdigit():
-        return bytes([int(code, 8)])
-    if code.startswith(b"x"):
-        return bytes([int(code[1:], 16)])
-    return found[0].decode("unicode_escape", "replace").encode(errors="replace")
+def need_no_correction(times_ns: Sequence[int], metadata: Sequence[Pairs]) -> bool:
+    """Return True if ``checked_time`` accepts every time, and ``LokiPush.pairs`` would change no
+    entry's metadata. There must be at least one entry."""
+    if min(times_ns) not in _TIMES_NS or max(times_ns) not in _TIMES_NS:
+        return False
+    if not any(metadata):
+        return True
+    names = map(itemgetter(0), chain.from_iterable(metadata))
+    return max(map(len, metadata)) <= PAIRS_MAX and all(names)

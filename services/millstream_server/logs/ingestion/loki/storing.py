@@ -1,23 +1,33 @@
 """Stores the lines of a push."""
 
+from collections.abc import Iterator
 from functools import partial
+from itertools import islice, repeat
+from operator import add, floordiv, mod
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.loki.decoding import decode
+from millstream_server.logs.ingestion.encoded_headers import LineHeaders
+from millstream_server.logs.ingestion.loki.decoding import decode, decode_if_quick
+from millstream_server.logs.ingestion.loki.labels import StreamLabels
 from millstream_server.logs.ingestion.loki.pieces import records_of
-from millstream_server.logs.ingestion.loki.push import PushStream
+from millstream_server.logs.ingestion.loki.push import EntryColumns, PushStream
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import PushedStream
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.runtime.web.converter import ThreadedConverter
 
 # The caller may write to the topic, so a denial concerns its creation.
 _MISSING_TOPIC = (Reason.UNKNOWN_TOPIC, Reason.PERMISSION_DENIED)
+# The event loop cannot interrupt a step. It has at most this many lines and metadata pairs.
+_STEP_PARTS = 1024
+# The limit of the labels that the lines of a step repeat, unless it has a single line.
+_STEP_LABEL_BYTES = 1024 * 1024
+# The records in a step that builds each record separately.
+_SLOW_STEP_RECORDS = 16
 
 
 async def store_push(
@@ -31,11 +41,10 @@ async def store_push(
     body = request.body
     encoding = request.content_encoding
     check_topic_name(topic)
-    push = await decoder.request(
-        partial(decode, is_json=request.is_json, encoding=encoding),
-        body,
-        slow=bool(encoding) or not request.is_json,
-    )
+    push = decode_if_quick(body, is_json=request.is_json, encoding=encoding)
+    if push is None:
+        decode_body = partial(decode, is_json=request.is_json, encoding=encoding)
+        push = await decoder.request(decode_body, body, slow=True)
     # The call holds the body three times: encoded, parsed, and as bytes.
     with store.writer(caller, 3 * len(body) + push.memory_bytes) as writer:
         # The table of calls has charged only the compressed size.
@@ -56,22 +65,56 @@ async def store_push(
 
 async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
     """Add the lines of a stream, and return their number. Each piece counts as a line."""
-    # The labels select the partition. They are not stored as a key, because the headers have them.
-    target = await writer.target(LineSource.of(topic, repr(sorted(stream.labels)).encode(), {}))
+    labels = stream.labels
+    source = LineSource(topic, key=None, partition_key=labels.partition_key)
+    target = await writer.target(source)
     if isinstance(target, ServiceError):
         if target.reason not in _MISSING_TOPIC:
             raise target
         hint = f"create the topic with 'millstream topic create {topic}'"
         raise ServiceError(Reason.UNAVAILABLE, f"{target.message}; {hint}")
-    pushed = PushedStream(dict(stream.labels))
     line_count = 0
-    for entry in stream.entries:
-        timestamp_ms = entry.time_ns // NANOS_PER_MS
-        for source, line in records_of(entry, pushed, topic, target.settings.max_message_bytes):
-            await writer.add(
-                LineTarget(source, target.partition, target.settings), line, timestamp_ms
-            )
-            line_count += 1
-            if time_is_up():
-                await yield_time_slice()
+    for columns in _steps(stream):
+        nanos = map(mod, columns.times_ns, repeat(NANOS_PER_MS))
+        headers = labels.headers.of_lines(nanos, columns.metadata)
+        if headers is None or not _fit(columns, headers, target.settings.max_message_bytes):
+            line_count += await _write_each(writer, target, labels, columns)
+            continue
+        timestamps_ms = list(map(floordiv, columns.times_ns, repeat(NANOS_PER_MS)))
+        await writer.add_all(target, columns.lines, timestamps_ms, headers)
+        line_count += len(timestamps_ms)
+    return line_count
+
+
+def _steps(stream: PushStream) -> Iterator[EntryColumns]:
+    columns = stream.columns
+    lines_max = min(_STEP_PARTS, 1 + _STEP_LABEL_BYTES // stream.labels.headers.size_bytes)
+    at = 0
+    while at < len(columns.lines):
+        pairs_max = max(map(len, columns.metadata[at : at + lines_max]))
+        count = min(lines_max, _STEP_PARTS // (1 + pairs_max))
+        yield columns[at : at + count]
+        at += count
+
+
+def _fit(columns: EntryColumns, headers: LineHeaders, record_bytes_max: int) -> bool:
+    return max(map(add, map(len, columns.lines), headers.sizes())) <= record_bytes_max
+
+
+async def _write_each(
+    writer: LineWriter, target: LineTarget, labels: StreamLabels, columns: EntryColumns
+) -> int:
+    """Like ``_write``, for entries that may be too large, or have a level in their metadata."""
+    stream = PushedStream(dict(labels.pairs))
+    topic = target.source.topic
+    records = (
+        (piece, entry.time_ns // NANOS_PER_MS, headers)
+        for entry in columns.entries()
+        for headers, piece in records_of(entry, stream, topic, target.settings.max_message_bytes)
+    )
+    line_count = 0
+    while step := list(islice(records, _SLOW_STEP_RECORDS)):
+        lines, timestamps_ms, headers = zip(*step, strict=True)
+        await writer.add_all(target, lines, timestamps_ms, LineHeaders.of(headers))
+        line_count += len(step)
     return line_count

@@ -1,0 +1,39 @@
+"""The lines that a request writes to one partition, and their encoding. Does no I/O."""
+
+from collections.abc import Sequence
+
+from msgspec import Struct, field
+
+from millstream.record import encode_records
+from millstream.record.wire import RawRecords
+from millstream_server.logs.ingestion.encoded_headers import LineHeaders
+
+
+class PartitionLines(Struct):
+    """Lines as columns, with one entry per line."""
+
+    values: list[bytes] = []
+    #: None stands for the time of the append.
+    timestamps_ms: list[int | None] = []
+    keys: list[bytes | None] = []
+    headers: LineHeaders = field(default_factory=LineHeaders)
+    #: An upper bound of their size in a `Publish`.
+    size_bytes: int = 0
+
+    def __getitem__(self, part: slice) -> "PartitionLines":
+        return PartitionLines(
+            self.values[part],
+            self.timestamps_ms[part],
+            self.keys[part],
+            self.headers[part],
+            self.size_bytes,
+        )
+
+    def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:
+        """Return the payload of a batch with these lines, in pieces."""
+        keys = None if self.keys.count(None) == len(self.keys) else self.keys
+        # Protobuf reads concatenated messages as one message.
+        return (
+            encode_records(self.values, keys, timestamp_deltas_ms),
+            RawRecords(headers=self.headers.columns()).SerializeToString(),
+        )
