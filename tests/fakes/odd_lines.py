@@ -1,8 +1,15 @@
 """Random log lines in which names, aliases, nesting, wrappers and headers compete for a field."""
 
 import json
+from typing import NamedTuple
 
-from millstream_server.sealing.columns.extraction import RawLines
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, as_readings, cell_of
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.levels import line_rank, rank_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.log_formats import SAMPLES, WRAPPERS
 
@@ -50,6 +57,44 @@ _CONDITIONS = (
 )
 
 
+class Records(NamedTuple):
+    """The values of some records, and their headers if they have any."""
+
+    values: list
+    headers: list | None = None
+
+    def line(self, row):
+        return ParsedLine("", None, self.values[row], self.headers[row] if self.headers else ())
+
+    def raw(self):
+        return RawLines.of(self.values, self.headers)
+
+    def parsed(self):
+        return ParsedLines(self.raw())
+
+
+def extract(fields, records):
+    return records.parsed().table(fields)
+
+
+def check_extraction(fields, lines):
+    parsed = [lines.line(row) for row in range(len(lines.values))]
+    for name, cells in extract(fields, lines).columns.items():
+        field = LineField(name)
+        for line, cell in zip(parsed, cells.at(np.arange(len(parsed))), strict=True):
+            assert cell == cell_of(field, line), (name, line.text, line.headers, cell)
+            if cell is IRREGULAR:
+                continue
+            readings = as_readings(cell)
+            assert set(readings.texts) == set(field.texts(line))
+            assert readings.exists == field.exists(line)
+            rank = line_rank(line, field)[0] if field.is_level else None
+            if field.is_level:
+                assert rank_of(readings.value or "") == rank
+            if rank is None:
+                assert [readings.value] == (field.shown_texts(line) or [None])
+
+
 def odd_lines(random, count):
     """Return lines from a few templates, so that many lines differ in only one value."""
     templates = [_template(random) for _ in range(random.choice((1, 2, 6)))]
@@ -64,7 +109,7 @@ def odd_lines(random, count):
             text = random.choice(list(MUTATIONS.values()))(random, text)
         is_broken = random.random() < mutated_share / 3
         values.append(random.choice(_BROKEN) if is_broken else text.encode())
-    return RawLines(values, random.choices(headers, k=count))
+    return Records(values, random.choices(headers, k=count))
 
 
 def odd_query(random, fields=FIELDS, depth=2):

@@ -8,10 +8,10 @@ import pyarrow as pa
 
 from millstream.record import encode_records
 from millstream.record.batch import ATTRIBUTE_KAFKA
+from millstream_server.logs.columns.cells import IRREGULAR, cell_of
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
-from millstream_server.sealing.columns.cells import IRREGULAR, cell_of
 from millstream_server.sealing.format.jobs import SealedSource
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex
@@ -80,8 +80,9 @@ def _check_derived(disk: Disk, source: SealedSource) -> None:
     for group in range(len(sealed.groups)):
         rows = sealed.read(group, [*schema.RECORDS.names, schema.NANOS, *stored_names(columns)])
         lines = lines_of(rows)
-        assert rows[schema.NANOS].to_pylist() == [nanos_of(each, _TIME_MS) for each in lines.values]
-        checked = np.arange(0, len(lines.values), _REPEATS)
+        values = lines.values.to_pylist()
+        assert rows[schema.NANOS].to_pylist() == [nanos_of(each, _TIME_MS) for each in values]
+        checked = np.arange(0, len(lines), _REPEATS)
         parsed = list(map(lines.line, checked.tolist()))
         for name, cells in from_arrow(columns, pa.table(rows)).columns.items():
             for line, cell in zip(parsed, cells.at(checked), strict=True):

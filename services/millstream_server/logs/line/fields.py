@@ -53,6 +53,8 @@ _FIELDS_AND_LITERALS = [
     *(({_EXCEPTION}, literal) for literal in STACK_TRACE_LITERALS),
 ]
 _NAME_LENGTH_MAX = 200
+#: A text without these characters has neither pairs nor JSON.
+FIELD_SIGNS = "={"
 
 #: The keys that lead to a value in a layer's fields. The path is empty for a value from elsewhere
 #: in the record, such as a header, and None for a value within an array.
@@ -203,6 +205,8 @@ class LineField:
         #: The name and its aliases.
         self.names = (name, *ALIASES.get(name, ()))
         self._last_parts = [name.rpartition(".")[2] for name in self.names]
+        #: A text in which a pair or a member has the field contains one of these.
+        self.naming_texts = (*dict.fromkeys(self._last_parts), "\\", BYTES_KEY)
         self._names_and_keys = [(name, _first_keys(name)) for name in self.names]
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
@@ -289,10 +293,10 @@ class LineField:
         """False if neither a pair nor JSON within a line's free text can have the field."""
         if "=" not in text and "{" not in text:
             return False
-        for part in self._last_parts:
+        for part in self.naming_texts:  # noqa: SIM110 (a generator takes three times as long)
             if part in text:
                 return True
-        return _hides_values(text)
+        return False
 
     def _locate(self, line: ParsedLine, *, every_reading: bool) -> list[Located]:
         if self.name == _TOPIC:

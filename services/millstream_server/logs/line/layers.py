@@ -7,7 +7,7 @@ access line in its member ``log``.
 import re
 from collections.abc import Collection
 from functools import cache, lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -40,6 +40,10 @@ MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
 KEYED_ROWS = [
     (row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper or row.lifted
 ]
+#: A group of a text format with one of these values gives no field.
+ABSENT_VALUES = (None, "", "-")
+#: The groups of a text format whose content is parsed further.
+PARSED_GROUPS = ("_pairs", "_json")
 _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
 # This also finds logfmt, JSON, and the invisible characters that could hide a format.
 _FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
@@ -61,9 +65,18 @@ class Layer(msgspec.Struct):
     lifted_keys: tuple[str, ...] = ()
 
 
+class CompiledFormat(NamedTuple):
+    """A text format that is ready for matching."""
+
+    pattern: re.Pattern[str]
+    format: TextFormat
+    #: The groups that are fields, each with the name of its field.
+    groups: list[tuple[str, str]]
+
+
 def unwrap(text: str) -> Layer | None:
     """Return the outermost layer of a text if it is a wrapper."""
-    layer = _json_layer(text) or _text_layer(text, only_wrappers=True)
+    layer = _json_layer(text) or text_layer(text, only_wrappers=True)
     return layer if layer and layer.format.is_wrapper else None
 
 
@@ -71,7 +84,7 @@ def recognize(text: str) -> Layer | None:
     """Return the outermost layer of a text, or None if it has no known format."""
     if not (_FORMAT_PART(text) or _FORMAT_START(text)):
         return None
-    return _json_layer(text) or _logfmt_layer(text) or _text_layer(text, only_wrappers=False)
+    return _json_layer(text) or logfmt_layer(text) or text_layer(text, only_wrappers=False)
 
 
 def texts_with_layers(messages: Collection[str]) -> list[str]:
@@ -113,7 +126,7 @@ def _after_time(wrapper: Layer, text: str) -> Layer | None:
     time = wrapper.fields.get("time")
     if type(time) is not str:
         return None
-    layer = _text_layer(f"[{time}] {text}", only_wrappers=False)
+    layer = text_layer(f"[{time}] {text}", only_wrappers=False)
     level = layer.fields.get("level") if layer else None
     return Layer(layer.format, {"level": level}, text) if layer and level else None
 
@@ -190,7 +203,8 @@ def _json_layer(text: str) -> Layer | None:
     return None if fields is None else object_layer(fields)
 
 
-def _logfmt_layer(text: str) -> Layer | None:
+def logfmt_layer(text: str) -> Layer | None:
+    """Return the layer of a text that consists of pairs, if one of them is a message."""
     fields = parse_logfmt(text)
     if fields is None:
         return None
@@ -198,11 +212,14 @@ def _logfmt_layer(text: str) -> Layer | None:
     return layer if layer.inner else None
 
 
-def _text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
-    for pattern, row, groups in _patterns(only_wrappers):
+def text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
+    """Return the layer for the first text format that matches."""
+    for pattern, row, groups in compiled_formats(only_wrappers=only_wrappers):
         if found := pattern.match(text):
             fields = {
-                name: value for group, name in groups if (value := found[group]) and value != "-"
+                name: value
+                for group, name in groups
+                if (value := found[group]) not in ABSENT_VALUES
             }
             if "_pairs" in pattern.groupindex and found["_pairs"]:
                 fields = parse_pairs(found["_pairs"])[0] | fields
@@ -212,24 +229,24 @@ def _text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
                 if members is None:
                     continue
                 fields = gathered([*fields.items(), *members.fields.items()])
-            rank = _rank(row.name, found[row.codes.group]) if row.codes else None
+            rank = rank_of_code(row.name, found[row.codes.group]) if row.codes else None
             return Layer(row, fields, inner, None, rank)
     return None
 
 
 @cache  # Compiling on first use keeps the start of a node and of a command fast.
-def _patterns(
-    only_wrappers: bool,
-) -> list[tuple[re.Pattern[str], TextFormat, list[tuple[str, str]]]]:
+def compiled_formats(*, only_wrappers: bool) -> list[CompiledFormat]:
+    """Return the text formats, in the order in which they apply."""
     return [
-        (re.compile(row.pattern, re.ASCII | re.DOTALL), row, list(row.groups.items()))
+        CompiledFormat(re.compile(row.pattern, re.ASCII | re.DOTALL), row, list(row.groups.items()))
         for row in TEXT_FORMATS
         if row.is_wrapper or not only_wrappers
     ]
 
 
 @lru_cache(maxsize=1024)
-def _rank(format_name: str, code: str | None) -> int | None:
+def rank_of_code(format_name: str, code: str | None) -> int | None:
+    """Return the rank of the level for which a format's code stands."""
     for level, codes in _CODES[format_name].levels.items():
         if code and re.fullmatch(codes, code):
             return RANKS[level]

@@ -1,1 +1,1 @@
-"""The fields of many lines as columns, which give the same results as parsing each line."""
+"""The field columns and the summaries that a sealed segment stores."""

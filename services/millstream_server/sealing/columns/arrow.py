@@ -10,8 +10,9 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.sealing.columns.cells import Cell
-from millstream_server.sealing.columns.extraction import RawLines, extract
+from millstream_server.logs.columns.cells import Cell
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 from millstream_server.sealing.columns.notes import (
     IRREGULAR_NOTE,
     NO_NOTE,
@@ -22,7 +23,6 @@ from millstream_server.sealing.columns.notes import (
     split_cell,
 )
 from millstream_server.sealing.columns.schema import NOTES, FieldColumn
-from millstream_server.sealing.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 
 _TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
 # Further cells of a field in a row group become irregular, so that notes do not store ids.
@@ -103,7 +103,7 @@ def converted(
     old: Sequence[FieldColumn],
     stored: pa.Table,
     new: Sequence[FieldColumn],
-    lines: Callable[[], RawLines],
+    lines: Callable[[], ParsedLines],
 ) -> list[pa.Array]:
     """Return the arrays of a row group for other columns. Its lines are parsed only for the fields
     that had no column of the same type."""
@@ -114,7 +114,7 @@ def converted(
     cells = dict(from_arrow(kept, stored).columns)
     row_count = stored.num_rows
     if missing := [field for field in kinds if field not in cells]:
-        added = extract(missing, lines())
+        added = lines().table(missing)
         row_count = added.row_count
         cells |= added.columns
     return to_arrow(new, FieldTable(row_count, cells))

@@ -9,16 +9,16 @@ column, but ``request_id`` none.
 import re
 from collections import Counter
 from collections.abc import Collection
-from itertools import filterfalse
 
 import numpy as np
 
+from millstream_server.logs.columns.cells import IRREGULAR, as_readings
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.line.formats.table import ALIASES
-from millstream_server.sealing.columns.cells import IRREGULAR, as_readings
-from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.notes import kind_of
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn, Kind, columns_for
-from millstream_server.sealing.columns.table import Cells
 
 _NAME_SAMPLE_LINES = 128
 _VALUE_SAMPLE_LINES = 1024
@@ -41,7 +41,7 @@ _GOLDEN_RATIO = (5**0.5 - 1) / 2
 def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColumn]:
     """Return the columns for lines like these. No column gets one of the ``reserved`` names."""
     candidates = _frequent_names(_sample(lines, _NAME_SAMPLE_LINES))
-    table = extract(candidates, _sample(lines, _VALUE_SAMPLE_LINES))
+    table = ParsedLines(_sample(lines, _VALUE_SAMPLE_LINES)).table(candidates)
     values = {field: _value_counts(cells) for field, cells in table.columns.items()}
     kinds: dict[str, Kind] = {}
     # Senders add many constant fields, which must not displace those that tell lines apart.
@@ -54,16 +54,15 @@ def choose_columns(lines: RawLines, reserved: Collection[str]) -> list[FieldColu
 
 def _sample(lines: RawLines, size: int) -> RawLines:
     """Return evenly spread lines. A fixed step would miss most kinds of lines in a periodic log."""
-    values, headers = lines
-    if len(values) <= size:
+    if len(lines) <= size:
         return lines
-    rows = sorted({int(step * _GOLDEN_RATIO % 1 * len(values)) for step in range(size)})
-    return RawLines([values[row] for row in rows], headers and [headers[row] for row in rows])
+    rows = sorted({int(step * _GOLDEN_RATIO % 1 * len(lines)) for step in range(size)})
+    return lines.take(np.array(rows))
 
 
 def _frequent_names(lines: RawLines) -> list[str]:
     counts: Counter[str] = Counter()
-    for line in map(lines.line, filterfalse(lines.is_huge, range(len(lines.values)))):
+    for line in map(lines.line, np.flatnonzero(~lines.is_huge).tolist()):
         names = line.names()
         for layer in line.layers:
             names.discard(layer.inner_key)

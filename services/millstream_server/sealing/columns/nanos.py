@@ -6,18 +6,21 @@ it. If the line has ``12:00:00.123456Z`` and the timestamp is that millisecond, 
 """
 
 import re
-from collections.abc import Sequence
+from itertools import chain
 
 import numpy as np
 import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.lists import mask_of
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, is_json
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fine_time import NANOS_PER_MS, finer_digits, nanos_of
 from millstream_server.logs.line.formats.times import parse_time_ns
 from millstream_server.logs.line.line_time import TIME_KEYS
-from millstream_server.logs.line.streams import Headers, pushed_nanos
-from millstream_server.sealing.columns.shapes.objects import JsonObjects
-from millstream_server.sealing.columns.table import Integers
+from millstream_server.logs.line.streams import pushed_nanos
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
 # The usual notation of a time in JSON, with zeros for its digits.
@@ -30,44 +33,34 @@ _TIMES_NS = range(10**18, 9 * 10**18)
 _UNKNOWN = -1
 
 
-class NanosColumn:
-    """Computes ``nanos_of`` for each record. Times that are already decoded save most calls."""
-
-    def __init__(self, values: Sequence[bytes | None], timestamps_ms: NDArray[np.int64]) -> None:
-        self._values = values
-        self._timestamps_ms = timestamps_ms
-        self._nanos = np.full(len(values), _UNKNOWN, np.int32)
-
-    def add(self, rows: Integers, objects: JsonObjects) -> None:
-        """Take the times of some rows that are plain JSON."""
-        key = next((key for key in TIME_KEYS if key in objects.keys), None)
-        times_ns = None if key is None else _uniform_times_ns(objects.values(key))
+def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:
+    """Return ``nanos_of`` for each record. Times that are already decoded save most calls."""
+    nanos = np.full(len(lines), _UNKNOWN, np.int32)
+    for group in filter(is_json, chain(*lines.layers.depths[:1])):
+        key = next((key for key in TIME_KEYS if key in group.members.keys), None)
+        if key is None or not group.spells_names:
+            continue
+        times_ns = _uniform_times_ns(group.values(key).tolist())
         if times_ns is not None:
-            times_ms, nanos = np.divmod(times_ns, NANOS_PER_MS)
-            is_known = (nanos == 0) | (times_ms == self._timestamps_ms[rows])
-            self._nanos[rows] = np.where(is_known, nanos, _UNKNOWN)
-
-    def finish(self) -> NDArray[np.int32]:
-        """Return the column."""
-        values = self._values
-        timestamps_ms = self._timestamps_ms
-        nanos = self._nanos
-        rows = np.flatnonzero(nanos)
-        patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
-        found = map(re.Pattern.search, patterns, [values[row] or b"" for row in rows.tolist()])
-        nanos[rows] *= np.fromiter(map(bool, found), bool, len(rows))
-        rows = np.flatnonzero(nanos == _UNKNOWN)
-        unknown = map(values.__getitem__, rows.tolist())
-        nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
-        return nanos
+            times_ms, own = np.divmod(times_ns, NANOS_PER_MS)
+            is_known = (own == 0) | (times_ms == timestamps_ms[group.rows])
+            nanos[group.rows] = np.where(is_known, own, _UNKNOWN)
+    rows = np.flatnonzero(nanos)
+    patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
+    found = map(re.Pattern.search, patterns, listed(taken(lines.raw.values, rows), b""))
+    nanos[rows] *= mask_of(found)
+    rows = np.flatnonzero(nanos == _UNKNOWN)
+    unknown = listed(taken(lines.raw.values, rows), None)
+    nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
+    return nanos
 
 
-def with_pushed_nanos(nanos: Integers, headers: Sequence[Headers] | None) -> NDArray[np.int32]:
+def with_pushed_nanos(nanos: Integers, headers: HeaderSets) -> NDArray[np.int32]:
     """Return ``record_nanos`` for each record, given ``nanos_of``."""
-    if not headers:
-        return nanos.astype(np.int32)
-    pushed = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, headers)])
-    return np.where(pushed == _UNKNOWN, nanos, pushed).astype(np.int32)
+    sets = map(headers.distinct.__getitem__, range(len(headers.distinct)))
+    of_sets = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, sets)])
+    pushed = of_sets[headers.codes]
+    return np.where(pushed == _UNKNOWN, nanos, pushed + headers.nanos).astype(np.int32)
 
 
 def _uniform_times_ns(times: list[str]) -> Integers | None:

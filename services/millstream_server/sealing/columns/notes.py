@@ -10,7 +10,7 @@ import re
 
 import msgspec
 
-from millstream_server.sealing.columns.cells import (
+from millstream_server.logs.columns.cells import (
     IRREGULAR,
     Cell,
     CellReadings,

@@ -13,8 +13,7 @@ from collections.abc import Iterable, Set
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import (
+from millstream_server.logs.columns.buffers import (
     Flags,
     Numbers,
     flags_of,
@@ -24,6 +23,7 @@ from millstream_server.sealing.rows.buffers import (
     numbers_of,
     strings_of,
 )
+from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
 
 _TIME = pa.timestamp("ms", "UTC")

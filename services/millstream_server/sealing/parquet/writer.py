@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
+from millstream_server.logs.columns.buffers import flags_of, headers_of, numbers_of, strings_of
 from millstream_server.sealing.format.manifest import (
     CHUNK,
     FORMAT_VERSION,
@@ -25,7 +26,6 @@ from millstream_server.sealing.parquet.layout import STORED, to_stored
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import flags_of, headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.groups import record_sizes
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile

@@ -10,8 +10,7 @@ from collections.abc import Sequence
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import (
+from millstream_server.logs.columns.buffers import (
     Headers,
     Numbers,
     Strings,
@@ -20,6 +19,7 @@ from millstream_server.sealing.rows.buffers import (
     number_array,
     string_array,
 )
+from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.batches.timestamp_types import has_append_time

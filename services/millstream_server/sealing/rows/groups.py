@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 import pyarrow as pa
 
+from millstream_server.logs.columns.buffers import Numbers, headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import Numbers, headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.schema import Rows
 
 # A batch stores about two numbers for each record, and for each header.

@@ -2,6 +2,8 @@
 
 import pyarrow as pa
 
+from millstream_server.logs.columns.header_sets import HEADERS_TYPE
+
 OFFSET = "offset"
 # The timestamp that consumers receive: the append time or the create time.
 TIMESTAMP = "timestamp"
@@ -41,7 +43,7 @@ RECORDS = pa.schema(
         (STARTS_BATCH, pa.bool_()),
         (KEY, pa.binary()),
         (VALUE, pa.binary()),
-        (HEADERS, headers_type(pa.binary())),
+        (HEADERS, HEADERS_TYPE),
     ]
 )
 

@@ -16,10 +16,7 @@ from millstream.record.batch import CODEC_MASK
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
 from millstream.record.wire import encode_varint
 from millstream.v1.record_pb2 import HeaderColumns, Records
-from millstream_server.sealing.format.manifest import CorruptFileError
-from millstream_server.sealing.format.placeholders import Placeholder
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import (
+from millstream_server.logs.columns.buffers import (
     Numbers,
     Strings,
     flags_of,
@@ -27,6 +24,9 @@ from millstream_server.sealing.rows.buffers import (
     numbers_of,
     strings_of,
 )
+from millstream_server.sealing.format.manifest import CorruptFileError
+from millstream_server.sealing.format.placeholders import Placeholder
+from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.compacted_batches import is_joined, stored_batch

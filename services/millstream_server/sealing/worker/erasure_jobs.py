@@ -2,6 +2,7 @@
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
+from millstream_server.logs.columns.buffers import numbers_of
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.format.jobs import (
     EraseJob,
@@ -14,7 +15,6 @@ from millstream_server.sealing.format.jobs import (
 from millstream_server.sealing.format.placeholders import is_placeholder
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import numbers_of
 from millstream_server.sealing.rows.groups import between
 from millstream_server.sealing.worker.files.job_files import reading, writing
 from millstream_server.sealing.worker.files.sources import source_batches

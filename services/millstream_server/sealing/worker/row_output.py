@@ -9,9 +9,11 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import NamedTuple
 
-import numpy as np
 import pyarrow as pa
 
+from millstream_server.logs.columns.buffers import number_array, numbers_of
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import (
     arrow_fields,
@@ -21,12 +23,10 @@ from millstream_server.sealing.columns.arrow import (
     to_arrow,
 )
 from millstream_server.sealing.columns.choice import choose_columns
-from millstream_server.sealing.columns.extraction import RawLines, extract
-from millstream_server.sealing.columns.nanos import NanosColumn, with_pushed_nanos
+from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
-from millstream_server.sealing.columns.table import Integers
 from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.layout import Bitmap
@@ -35,9 +35,8 @@ from millstream_server.sealing.parquet.layout import STORED
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import number_array, numbers_of, strings_of
 from millstream_server.sealing.rows.groups import RowGrouper, is_full
-from millstream_server.sealing.rows.lines import lines_of, texts_beside_values
+from millstream_server.sealing.rows.lines import indexed_texts, lines_of
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
 
@@ -119,20 +118,18 @@ class RowOutput:
         return self._writer
 
     def _write(self, rows: Rows, reusable: ReusableParts) -> None:
-        lines = cache(lambda: lines_of(rows))
+        lines = cache(lambda: ParsedLines(lines_of(rows)))
         if self._columns is None:
-            self._columns = choose_columns(lines(), STORED.names)
+            self._columns = choose_columns(lines().raw, STORED.names)
         derived, summaries = _derive(rows, lines, self._columns, reusable)
         self._summaries.append(summaries)
-        self._bitmaps.append(
-            reusable.bitmap or build_bitmap([*lines().values, *texts_beside_values(rows)])
-        )
+        self._bitmaps.append(reusable.bitmap or build_bitmap(indexed_texts(rows)))
         self._open().write(rows | derived)
 
 
 def _derive(
     rows: Rows,
-    lines: Callable[[], RawLines],
+    lines: Callable[[], ParsedLines],
     columns: Sequence[FieldColumn],
     reusable: ReusableParts,
 ) -> tuple[Rows, Summaries]:
@@ -141,10 +138,9 @@ def _derive(
     sort_ms = numbers_of(rows[schema.SORT_TIME])
     nanos: Integers
     if reusable.columns is None:
-        own = NanosColumn(lines().values, sort_ms)
-        table = extract([column.field for column in columns], lines(), on_plain_json=own.add)
+        table = lines().table([column.field for column in columns])
         derived = dict(zip(names, to_arrow(columns, table), strict=True))
-        nanos = own.finish()
+        nanos = line_nanos(lines(), sort_ms)
     else:
         arrays = converted(reusable.columns, pa.table(rows), columns, lines)
         derived = dict(zip(names, arrays, strict=True))
@@ -155,6 +151,8 @@ def _derive(
     if reusable.columns is not None and reusable.summaries is not None:
         streams = reusable.summaries.streams
     else:
-        derived[schema.NANOS] = number_array(with_pushed_nanos(nanos, lines().headers), pa.int32())
-        streams = summarize_streams(table, lines(), np.diff(strings_of(rows[schema.VALUE]).bounds))
+        derived[schema.NANOS] = number_array(
+            with_pushed_nanos(nanos, lines().raw.headers), pa.int32()
+        )
+        streams = summarize_streams(table, lines())
     return derived, Summaries(summarize_values(table), summarize_counts(table, sort_ms), streams)

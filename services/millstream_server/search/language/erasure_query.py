@@ -15,9 +15,9 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
 from millstream_server.logs.line.split_lines import SPLIT_HEADER
-from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
 from millstream_server.search.language.parser import QueryError, has_blank_value, parse_query
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import AllOf, AnyOf, FieldCondition, Not, Term

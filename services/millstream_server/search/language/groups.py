@@ -6,9 +6,9 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 
 from collections.abc import Iterator
 
+from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
-from millstream_server.sealing.columns.cells import CellReadings, CellTable, MatchVerdict
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import Equals, Exists, FieldCondition
 from millstream_server.search.language.values import (

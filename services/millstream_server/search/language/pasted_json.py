@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import LineField, ParsedLine, as_text
-from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
 from millstream_server.search.language.terms import Equals, FieldCondition
 
 _JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)

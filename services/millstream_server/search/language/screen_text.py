@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Any
 
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.folding import fold, unfolded
-from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import AnyOf, FieldCondition, Term
 

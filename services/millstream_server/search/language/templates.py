@@ -3,11 +3,11 @@
 import re
 from collections.abc import Iterator
 
+from millstream_server.logs.columns.cells import CellTable, MatchVerdict
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.patterns.novelty import without_names
 from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.logs.patterns.words import Phrase
-from millstream_server.sealing.columns.cells import CellTable, MatchVerdict
 from millstream_server.search.language.requirements import Requirements
 from millstream_server.search.language.terms import FieldCondition, Term
 from millstream_server.search.language.values import quoted_value

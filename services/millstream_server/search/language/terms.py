@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
 from typing import Any, Literal, NamedTuple, Protocol
 
+from millstream_server.logs.columns.cells import CellTable, Mask, MatchVerdict
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.folding import fold, unfolded
 from millstream_server.logs.line.layers import MESSAGE
@@ -25,7 +26,6 @@ from millstream_server.logs.line.levels import (
     line_rank,
     rank_of,
 )
-from millstream_server.sealing.columns.cells import CellTable, Mask, MatchVerdict
 from millstream_server.search.language.numbers import number_in, scientific_parts
 from millstream_server.search.language.patterns import Regex
 from millstream_server.search.language.requirements import (

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 
 import numpy as np
 
-from millstream_server.sealing.columns.extraction import RawLines, extract
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import (
@@ -31,8 +32,8 @@ class CountWindow:
         named += plan_for(*count.statistics).fields
         sort_ms, _, _, _, records = zip(*candidates, strict=True)
         _, _, _, values, headers = zip(*records, strict=True)
-        lines = RawLines(list(values), list(headers))
-        self._table = table = extract([*named, *count.fields], lines, only_plain_json=True)
+        lines = RawLines.of(list(values), list(headers))
+        self._table = table = ParsedLines(lines).table([*named, *count.fields])
         try:
             self._sort_ms = np.array(sort_ms, np.int64)
         except OverflowError:  # A negative delta can take a timestamp out of range.

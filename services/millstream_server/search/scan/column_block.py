@@ -11,16 +11,16 @@ from collections.abc import Callable, Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.patterns.signatures import Signature, signature_of
-from millstream_server.sealing.columns.cells import (
+from millstream_server.logs.columns.cells import (
     IRREGULAR,
     CellReadings,
     Mask,
     MatchVerdict,
     as_readings,
 )
-from millstream_server.sealing.columns.table import FieldTable, Integers
+from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.patterns.signatures import Signature, signature_of
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.storage.batches.kafka_records import Fields

@@ -6,8 +6,8 @@ from decimal import Context, Decimal
 from msgspec import Struct
 
 from millstream.v1.search_service_pb2 import SearchStatistic
+from millstream_server.logs.columns.cells import CellReadings
 from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.sealing.columns.cells import CellReadings
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.language.values import normalized

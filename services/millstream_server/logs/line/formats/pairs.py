@@ -17,21 +17,23 @@ _PAIR = re.compile(
     re.DOTALL,
 )
 _LOGFMT_PAIR = re.compile(rf'([\w.-]++)=(?:"({QUOTED})"|(\S*+))', re.DOTALL)
-_LOGFMT = re.compile(rf'(?:[\w.-]++=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
+WHOLE_LOGFMT = re.compile(rf'(?:[\w.-]++=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
 _ESCAPES = re.compile(r'(?:\\(?:["\\nrt]|u[0-9a-fA-F]{4}))++')
 _WELL_ESCAPED = re.compile(r'(?:[^\\]++|\\["\\nrtuUx])*+')
-_NEXT_PAIR = re.compile(r"[,;&|(\[{]([\w.-]++)=")
-_OPENING = {")": "(", "]": "[", "}": "{", ">": "<"}
-_PUNCTUATION = ",;.:!?\"')]}>"
-_PUNCTUATION_MAX = 8
+#: A regular expression for a character that may separate two pairs instead of a space.
+PAIR_SEPARATOR = r"[,;&|(\[{]"
+_NEXT_PAIR = re.compile(rf"{PAIR_SEPARATOR}([\w.-]++)=")
+OPENING_BRACKETS = {")": "(", "]": "[", "}": "{", ">": "<"}
+PUNCTUATION = ",;.:!?\"')]}>"
+PUNCTUATION_MAX = 8
 
 
 def parse_logfmt(text: str) -> dict[str, Any] | None:
     """Return the exact values of a text that consists only of pairs, or else None."""
-    if "=" not in text or not _LOGFMT.fullmatch(text):
+    if "=" not in text or not WHOLE_LOGFMT.fullmatch(text):
         return None
     pairs = _LOGFMT_PAIR.findall(text)
-    return gathered([(name, bare or _unescaped(quoted)) for name, quoted, bare in pairs])
+    return gathered([(name, bare or unescaped(quoted)) for name, quoted, bare in pairs])
 
 
 def parse_pairs(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -43,7 +45,7 @@ def parse_pairs(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
     pairs: list[tuple[str, str]] = []
     readings = list(_final_object(text).items())
     # Looking for a name is slow, so the search begins at the word with the first equals sign.
-    for in_url, name, escaped, unescaped, single, bare in (
+    for in_url, name, escaped, raw, single, bare in (
         _PAIR.findall(text, text.rfind(" ", 0, text.index("=")) + 1) if "=" in text else ()
     ):
         if bare:
@@ -52,7 +54,7 @@ def parse_pairs(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
             if found[0][1] != bare:
                 readings.append((name, bare))
             continue
-        value = _unescaped(escaped) or unescaped or single
+        value = unescaped(escaped) or raw or single
         pairs.append((name, value))
         if single or "\\" in escaped:
             readings.append((name, escaped or f"'{single}'"))
@@ -71,7 +73,7 @@ def _final_object(text: str) -> dict[str, Any]:
         return {}
 
 
-def _unescaped(value: str) -> str:
+def unescaped(value: str) -> str:
     """A value with other backslashes than those of escapes, such as a Windows path, is literal."""
     if "\\" not in value or not _WELL_ESCAPED.fullmatch(value):
         return value
@@ -83,19 +85,19 @@ def _split(name: str, value: str) -> Iterator[tuple[str, str]]:
     if "=" in value and "?" not in value:
         first, *rest = _NEXT_PAIR.split(value)
         if "=" not in first:
-            yield name, _trimmed(first)
-            yield from zip(rest[::2], map(_trimmed, rest[1::2]), strict=True)
+            yield name, trimmed(first)
+            yield from zip(rest[::2], map(trimmed, rest[1::2]), strict=True)
             return
-    yield name, _trimmed(value)
+    yield name, trimmed(value)
 
 
-def _trimmed(value: str) -> str:
+def trimmed(value: str) -> str:
     """Remove the punctuation after a value, except for brackets that the value opens."""
-    for _ in range(_PUNCTUATION_MAX):
+    for _ in range(PUNCTUATION_MAX):
         last = value[-1:]
-        if last not in _PUNCTUATION or not value.strip(".:"):
+        if last not in PUNCTUATION or not value.strip(".:"):
             break
-        if last in _OPENING and value.count(_OPENING[last]) >= value.count(last):
+        if last in OPENING_BRACKETS and value.count(OPENING_BRACKETS[last]) >= value.count(last):
             break
         value = value[:-1]
     return value

@@ -10,12 +10,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from millstream_server.logs.columns.cells import Cell, Mask
+from millstream_server.logs.columns.origins import LineOrigin, RowOrigins, with_labels
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
-from millstream_server.sealing.columns.cells import Cell, Mask
-from millstream_server.sealing.columns.extraction import RawLines, extract
-from millstream_server.sealing.columns.origins import LineOrigin, RowOrigins, with_labels
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
-from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
 
 #: The fields of the labels that a line can have without a push.
 DERIVED_FIELDS = [label_field(name) for name in DERIVED_FROM]
@@ -37,11 +38,9 @@ class StreamCount(NamedTuple):
 
 def streams_in(lines: RawLines) -> tuple[list[StreamCount], Mask]:
     """Return ``count_streams`` for lines that have no columns yet."""
-    row_count = len(lines.values)
-    table = extract(STANDARD_FIELDS, lines)
-    origins = RowOrigins.of(row_count, lines.headers)
-    sizes = np.array([len(value or b"") for value in lines.values])
-    return count_streams(table, origins, sizes, np.ones(row_count, bool))
+    parsed = ParsedLines(lines)
+    table = parsed.table(STANDARD_FIELDS)
+    return count_streams(table, parsed.origins, lines.sizes, np.ones(len(lines), bool))
 
 
 def count_streams(

@@ -13,21 +13,22 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
-from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
-from millstream_server.sealing.columns.cells import (
+from millstream_server.logs.columns.cells import (
     IRREGULAR,
     Cell,
     CellReadings,
     CellTable,
     MatchVerdict,
 )
-from millstream_server.sealing.columns.extraction import RawLines
-from millstream_server.sealing.columns.origins import (
+from millstream_server.logs.columns.origins import (
     LineOrigin,
     RowOrigins,
     label_fields,
     label_name,
 )
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.line.streams import DERIVED_FROM, label_field, stream_label
 from millstream_server.sealing.columns.streams.counts import (
     DERIVED_FIELDS,
     ENTRY_LENGTH,
@@ -37,7 +38,6 @@ from millstream_server.sealing.columns.streams.counts import (
     merged,
     row_entries,
 )
-from millstream_server.sealing.columns.table import Cells, FieldTable, Integers
 
 _ORIGINS_MAX = 4096
 _ENTRIES_MAX = 4096
@@ -65,9 +65,9 @@ _decode_summary = msgspec.msgpack.Decoder(_StreamSummary | None).decode
 _decode_origin = msgspec.msgpack.Decoder(LineOrigin).decode
 
 
-def summarize_streams(table: FieldTable, lines: RawLines, sizes: Integers) -> bytes:
-    """Return the summary of some lines, given their standard fields and their sizes."""
-    origins = RowOrigins.of(table.row_count, lines.headers)
+def summarize_streams(table: FieldTable, lines: ParsedLines) -> bytes:
+    """Return the summary of some lines, given their standard fields."""
+    origins = lines.origins
     if len(origins.distinct) > _ORIGINS_MAX:
         return zlib.compress(_encode(None))
     summary = _StreamSummary(list(map(_encode, origins.distinct)), _packed(origins.codes, _CODE))
@@ -75,7 +75,7 @@ def summarize_streams(table: FieldTable, lines: RawLines, sizes: Integers) -> by
         _resolved(name, cells, lines)
         for name, cells in zip(DERIVED_FROM, derived_columns(table, origins), strict=True)
     ]
-    entries = merged(row_entries(origins, columns, sizes))
+    entries = merged(row_entries(origins, columns, lines.raw.sizes))
     if entries.shape[1] <= _ENTRIES_MAX and not any(cells.irregular().any() for cells in columns):
         for codes, cells in zip(entries[1:], columns, strict=False):
             codes[:], used = Cells.of([cells.distinct[code] for code in codes.tolist()])
@@ -84,10 +84,10 @@ def summarize_streams(table: FieldTable, lines: RawLines, sizes: Integers) -> by
     return zlib.compress(_encode(summary))
 
 
-def _resolved(name: str, cells: Cells, lines: RawLines) -> Cells:
+def _resolved(name: str, cells: Cells, lines: ParsedLines) -> Cells:
     """Replace a label's irregular cells by parsing their lines, unless that takes too long."""
     rows = np.flatnonzero(cells.irregular()).tolist()
-    if not rows or len(rows) > _IRREGULAR_ROWS_MAX or any(map(lines.is_huge, rows)):
+    if not rows or len(rows) > _IRREGULAR_ROWS_MAX or lines.raw.is_huge[rows].any():
         return cells
     found = cells.at(np.arange(len(cells.codes)))
     for row in rows:

@@ -3,8 +3,11 @@
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
 from millstream_server.logs.line.core_fields import EXCEPTION
-from millstream_server.logs.line.fields import NESTED, ParsedLine
+from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
 from millstream_server.logs.patterns.masking import premasked
@@ -14,15 +17,9 @@ from millstream_server.logs.patterns.signatures import (
     has_plain_message,
     signature_of,
 )
-from millstream_server.sealing.columns.shapes.decoding import decode_objects
-from millstream_server.sealing.columns.shapes.objects import MISSING, JsonObjects
-from millstream_server.sealing.columns.shapes.shape import LineShape
 from millstream_server.storage.batches.kafka_records import Fields
 
 _DETAILS = [name for field in (EXCEPTION, *REASONS) for name in field.names]
-_KEYS = {*NESTED, *MESSAGE_KEYS, *CODED_LEVELS, *DEFAULT_LEVEL_KEYS}.union(
-    *(field.keys for field in (LEVEL, EXCEPTION, *REASONS)), *(keys for _, keys, _ in KEYED_ROWS)
-)
 _KNOWN_BYTES_MAX = 8 << 20
 _ENTRY_BYTES = 500
 
@@ -40,10 +37,10 @@ class BulkSignatures:
         if self._known_bytes > _KNOWN_BYTES_MAX:
             self._known.clear()
             self._known_bytes = 0
-        objects, decoded = decode_objects([record[3] or b"" for record in records], _KEYS)
+        objects, decoded = decode_objects([record[3] or b"" for record in records])
         rows: list[int] = decoded.tolist()
         left = [] if len(rows) == len(records) else list(set(range(len(records))).difference(rows))
-        inputs = [*LineShape(None, decoded, [objects]).inputs(LEVEL), *_inputs(objects)]
+        inputs = [*_level_inputs(objects), *_inputs(objects)]
         if any(records[row][4] for row in rows):
             inputs.append(("headers", [_exception_headers(records[row]) for row in rows]))
         alike = defaultdict(list)
@@ -63,6 +60,12 @@ class BulkSignatures:
                 left += group
         for row in left:
             yield signature_of(ParsedLine("", *records[row][2:])), [row]
+
+
+def _level_inputs(objects: JsonObjects) -> Iterator[tuple[Hashable, Sequence[Hashable]]]:
+    yield from objects.places([*LEVEL.names, *CODED_LEVELS])
+    for key in filter(objects.keys.__contains__, DEFAULT_LEVEL_KEYS):
+        yield key, [value is not MISSING and bool(value) for value in objects.values(key)]
 
 
 def _inputs(objects: JsonObjects) -> Iterator[tuple[Hashable, Sequence[Hashable]]]:

@@ -8,9 +8,9 @@ from functools import lru_cache
 
 import numpy as np
 
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.line_time import line_time_ns
-from millstream_server.sealing.columns.cells import Mask
 from millstream_server.search.scan.column_block import ColumnBlock
 
 AGE_MINUTES_MAX = 5

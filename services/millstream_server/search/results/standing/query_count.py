@@ -18,9 +18,9 @@ import numpy as np
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import LineField, ParsedLine
-from millstream_server.sealing.columns.cells import Mask
-from millstream_server.sealing.columns.table import Integers
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
 from millstream_server.search.scan.column_block import ColumnBlock
 from millstream_server.search.scan.compiled import compiled

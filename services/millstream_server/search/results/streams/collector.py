@@ -14,9 +14,9 @@ from typing import NamedTuple
 from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import TOPIC, stream_labels
-from millstream_server.sealing.columns.extraction import RawLines
 from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
@@ -99,7 +99,7 @@ class StreamCollector(LineCollector):
         self._block_bytes = 0
         values = [value for _, _, _, value, _ in block]
         headers = [own for _, _, _, _, own in block]
-        streams, left = streams_in(RawLines(values, headers if any(headers) else None))
+        streams, left = streams_in(RawLines.of(values, headers if any(headers) else None))
         self._keep(self._new_in([*streams, *map(_stream_of, compress(block, left))]))
 
     def _new_in(self, streams: Iterable[StreamCount]) -> _NewStreams:

@@ -5,9 +5,10 @@ from functools import cached_property
 
 import numpy as np
 
-from millstream_server.sealing.columns.cells import Mask
-from millstream_server.sealing.columns.extraction import RawLines, extract
-from millstream_server.sealing.columns.table import FieldTable, Integers
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.search.scan.column_block import ColumnBlock, Positions
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.source import Candidate, OnUndecodable, RecordSource, Selection
@@ -26,7 +27,7 @@ class _DecodedBlock(ColumnBlock):
     @cached_property
     def table(self) -> FieldTable:
         _, _, _, values, headers = zip(*self._records, strict=True)
-        return extract(self._names, RawLines(values, headers))
+        return ParsedLines(RawLines.of(values, headers)).table(self._names)
 
     def candidates(self, wanted: Mask, prefilter: Prefilter | None) -> Iterator[tuple[int, Fields]]:
         if prefilter is not None:

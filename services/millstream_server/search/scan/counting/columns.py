@@ -7,10 +7,10 @@ from itertools import compress
 import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
-from millstream_server.sealing.columns.cells import IRREGULAR, Mask, as_readings
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.sealing.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.search.language.groups import label_of
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.counting.counter import (

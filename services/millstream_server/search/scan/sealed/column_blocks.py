@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
-from millstream_server.sealing.columns.cells import Mask
-from millstream_server.sealing.columns.table import FieldTable
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import FieldTable
 from millstream_server.search.scan.column_block import ColumnBlock, Positions
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.literals import Prefilter

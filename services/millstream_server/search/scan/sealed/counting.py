@@ -6,12 +6,12 @@ from itertools import groupby
 import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.columns.buffers import Numbers
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.line.streams import PUSHED_FIELD
-from millstream_server.sealing.columns.cells import Mask
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.sealing.columns.table import FieldTable
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import Numbers
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import (
     at_borders,

@@ -6,10 +6,7 @@ from itertools import islice, repeat
 
 import numpy as np
 
-from millstream_server.sealing.columns.cells import Mask
-from millstream_server.sealing.format.manifest import RowGroup
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import (
+from millstream_server.logs.columns.buffers import (
     Headers,
     Numbers,
     Strings,
@@ -17,6 +14,9 @@ from millstream_server.sealing.rows.buffers import (
     numbers_of,
     strings_of,
 )
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.sealing.format.manifest import RowGroup
+from millstream_server.sealing.rows import schema
 from millstream_server.search.scan.prefilter.literals import CASE_BIT, Prefilter
 from millstream_server.search.scan.sealed.read_ahead import HIT_NUMBERS
 from millstream_server.search.scan.sealed.segment import SearchedSegment

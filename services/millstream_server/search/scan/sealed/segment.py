@@ -12,22 +12,24 @@ from typing import Any, TypeVar
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.line.streams import PUSHED_FIELD, Headers, derived_nanos
-from millstream_server.logs.line.version import PARSER_VERSION
-from millstream_server.sealing.columns.arrow import from_arrow, stored_names
-from millstream_server.sealing.columns.cells import Mask
-from millstream_server.sealing.columns.nanos import with_pushed_nanos
-from millstream_server.sealing.columns.origins import (
+from millstream_server.logs.columns.buffers import Numbers, numbers_of
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import (
     RowOrigins,
     label_fields,
     line_fields,
     with_labels,
 )
+from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.sealing.columns.arrow import from_arrow, stored_names
+from millstream_server.sealing.columns.nanos import with_pushed_nanos
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
-from millstream_server.sealing.columns.table import FieldTable
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
 from millstream_server.sealing.index.lookup import TextLookup
@@ -41,8 +43,6 @@ from millstream_server.sealing.parquet.derived import (
 )
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import Numbers, numbers_of
-from millstream_server.sealing.rows.lines import header_lists
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
@@ -152,7 +152,9 @@ class SearchedSegment:
         table = counts.table
         counts = copy(counts)
         if not any(group.has_headers for group in self.groups):
-            counts.table = with_labels(table, labels, RowOrigins.of(table.row_count, None).cells)
+            counts.table = with_labels(
+                table, labels, RowOrigins.of(HeaderSets.none(table.row_count)).cells
+            )
         elif streams := self.stream_summaries():
             cells = partial(streams.shared_cells, counts.row_groups)
             counts.table = with_labels(table, labels, cells)
@@ -193,12 +195,12 @@ class SearchedSegment:
         streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
         if streams and (origins := streams.origins(groups)):
             return origins
-        return RowOrigins.of(sum(group.row_count for group in stored), self._headers(groups))
+        return RowOrigins.of(self._headers(groups))
 
-    def _headers(self, groups: Sequence[int]) -> list[Headers] | None:
+    def _headers(self, groups: Sequence[int]) -> HeaderSets:
         if not any(self.groups[group].has_headers for group in groups):
-            return None
-        return header_lists(self.read(groups, (schema.HEADERS,)))
+            return HeaderSets.none(sum(self.groups[group].row_count for group in groups))
+        return HeaderSets.from_arrow(self.read(groups, (schema.HEADERS,))[schema.HEADERS])
 
     @cached_property
     def _columns(self) -> list[FieldColumn]:

@@ -6,14 +6,13 @@ from random import Random
 
 import pytest
 
+from millstream_server.logs.columns.cells import cell_of
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.level_names import LEVELS
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.version import PARSER_VERSION
-from millstream_server.sealing.columns.cells import cell_of
-from millstream_server.sealing.columns.extraction import RawLines
-from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
+from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, Records, odd_lines
 from tests.log_formats import WRAPPERS
 
 # For each version, the digests of the table of formats and of the results. Add an entry for a new
@@ -39,7 +38,7 @@ def test_the_table_of_formats_changes_only_with_the_version_of_the_parser():
 def test_the_results_change_only_with_the_version_of_the_parser():
     random, results, field_named = Random(1), [], cache(LineField)
     wrapped = [wrap(text).encode() for wrap in (str, *WRAPPERS.values()) for text in SAMPLE_TEXTS]
-    for lines in (RawLines(wrapped, None), *(odd_lines(random, 10) for _ in range(150))):
+    for lines in (Records(wrapped), *(odd_lines(random, 10) for _ in range(150))):
         for row, value in enumerate(lines.values):
             line = lines.line(row)
             names = sorted({*FIELDS, *line.names()})

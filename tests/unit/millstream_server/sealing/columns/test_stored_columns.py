@@ -12,9 +12,8 @@ import pytest
 
 from millstream_server.sealing.columns import arrow
 from millstream_server.sealing.columns.choice import choose_columns
-from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.schema import COLUMNS_MAX, NOTES, columns_for, merged_columns
-from tests.fakes.odd_lines import FIELDS, odd_lines
+from tests.fakes.odd_lines import FIELDS, Records, extract, odd_lines
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
@@ -23,7 +22,7 @@ STANDARD = {"level": "text", "service": "text", "host": "text"}
 
 
 def lines_of(texts):
-    return RawLines([text.encode() for text in texts], None)
+    return Records([text.encode() for text in texts])
 
 
 def kinds_of(columns):
@@ -51,9 +50,9 @@ def test_cells_survive_columns_of_any_type_and_a_change_of_columns(seed):
     lines = odd_lines(random, 60)
     kinds = {field: random.choice(("text", "integer", "float")) for field in FIELDS[:12]}
     old = columns_for(kinds, ())
-    new = random.choice((old, choose_columns(lines, ()), columns_for({"file": "float"}, ())))
+    new = random.choice((old, choose_columns(lines.raw(), ()), columns_for({"file": "float"}, ())))
     before = stored(old, lines)
-    after = through_parquet(new, arrow.converted(old, before, new, lambda: lines))
+    after = through_parquet(new, arrow.converted(old, before, new, lines.parsed))
     for columns, table in ((old, before), (new, after)):
         expected = extract([*kinds_of(columns)], lines)
         assert rows_of(arrow.from_arrow(columns, table)) == rows_of(expected)
@@ -91,7 +90,7 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
         periodic = {"status": 200} if n % 2 else {f"key{n}": 1}
         return useful | useless | periodic | {"request_id": f"r{n // 8}", "logger_name": "cart"}
 
-    kinds = kinds_of(choose_columns(lines_of(write(fields(n)) for n in range(2048)), ()))
+    kinds = kinds_of(choose_columns(lines_of(write(fields(n)) for n in range(2048)).raw(), ()))
     assert kinds == STANDARD | {
         "bytes": "integer",
         "status": "integer",
@@ -102,15 +101,15 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
 
 @pytest.mark.parametrize("values", [[], [None], [b"\xff\x00"] * 9])
 def test_records_without_fields_get_the_standard_columns(values):
-    lines = RawLines(values, None)
-    columns = choose_columns(lines, ())
+    lines = Records(values)
+    columns = choose_columns(lines.raw(), ())
     assert kinds_of(columns) == STANDARD
     assert arrow.from_arrow(columns, stored(columns, lines)).row_count == len(values)
 
 
 def test_constant_fields_are_the_first_to_exceed_the_limit_on_columns():
     constant = {f"a{number}": "x" for number in range(40)}
-    columns = choose_columns(lines_of(json.dumps(constant | {"z": n}) for n in range(50)), ())
+    columns = choose_columns(lines_of(json.dumps(constant | {"z": n}) for n in range(50)).raw(), ())
     assert len(columns) == COLUMNS_MAX
     assert "z" in kinds_of(columns)
 

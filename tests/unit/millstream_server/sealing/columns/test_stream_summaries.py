@@ -8,17 +8,16 @@ import numpy as np
 import pytest
 
 from millstream_server.erasure.offsets import ErasedOffsets
+from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.line import streams
 from millstream_server.logs.line.streams import PUSHED_FIELD, PushedStream, label_field
-from millstream_server.sealing.columns.cells import IRREGULAR
-from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
 from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet import derived
 from millstream_server.sealing.parquet.reader import LruCache
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.scan.sealed.segment import SearchedSegment
-from tests.fakes.odd_lines import odd_lines
+from tests.fakes.odd_lines import Records, extract, odd_lines
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk
 
 pytestmark = pytest.mark.slow
@@ -38,7 +37,7 @@ def mixed_lines(random, pushed_share):
     for row in random.sample(range(120), int(120 * pushed_share)):
         stream, metadata = random.choice(senders)
         headers[row] = stream.headers(random.choice([0, row]), metadata.items())
-    return RawLines(values, headers)
+    return Records(values, headers)
 
 
 def seal(disk, lines):
@@ -102,7 +101,7 @@ def test_sealed_labels_equal_those_of_the_lines(seed):
     expected = totals([], lines, range(120))
     found, unknown = segment.stream_summaries().of(range(len(segment.groups)))
     assert (totals(found, lines, []), unknown) == (expected, [])
-    found, left = streams_in(lines)
+    found, left = streams_in(lines.raw())
     assert totals(found, lines, np.flatnonzero(left)) == expected
 
 
@@ -125,7 +124,7 @@ def test_hundreds_of_streams_are_summarized_and_more_still_have_columns(pod_coun
     pods = [f"shop-{number}" for number in range(pod_count)]
     headers = [PushedStream({"pod": pod}).headers(1, [("id", pod)]) for pod in pods]
     disk = Disk()
-    segment = opened(disk, seal(disk, RawLines([b"level=warn"] * pod_count, headers)))
+    segment = opened(disk, seal(disk, Records([b"level=warn"] * pod_count, headers)))
     assert segment.stream_summaries().of([0])[1] == unknown
     field = label_field("pod")
     assert segment.fields([0], [field]).cells(field).at(np.arange(pod_count)) == pods
@@ -141,7 +140,7 @@ def test_an_erasure_removes_labels_and_metadata_from_the_stream_summary():
 
     secret = PushedStream({"hunter2": "hunter2"}).headers(0, [("file", "hunter2")])
     disk = Disk()
-    source = seal(disk, RawLines([b"host=hunter2", b"host=hunter2", b"kept"], [secret, (), ()]))
+    source = seal(disk, Records([b"host=hunter2", b"host=hunter2", b"kept"], [secret, (), ()]))
     assert summary(source).count(b"hunter2") == 4
     records = {(0, Batches.epoch), (1, Batches.epoch)}
     erased = disk.rewrite(source, erased=ErasedOffsets.of_records(records))

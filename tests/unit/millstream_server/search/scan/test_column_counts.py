@@ -11,7 +11,6 @@ import pytest
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.sealing.columns.extraction import RawLines, extract
 from millstream_server.sealing.columns.summaries import (
     CountSummaries,
     ValueSummaries,
@@ -26,7 +25,7 @@ from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.counting.columns import count_rows, count_summaries
 from millstream_server.search.scan.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
-from tests.fakes.odd_lines import FIELDS, odd_lines, odd_query
+from tests.fakes.odd_lines import FIELDS, Records, extract, odd_lines, odd_query
 from tests.fakes.stored_batches import FORMATS, framed, stored_batch
 
 pytestmark = pytest.mark.slow
@@ -117,7 +116,7 @@ def test_summaries_decide_and_count_row_groups_as_the_parser_does(seed):
 
 
 def test_summaries_answer_a_histogram_except_at_the_edge_of_its_time_range():
-    table = extract(SUMMARIZED, RawLines(SHOP * 300, None))
+    table = extract(SUMMARIZED, Records(SHOP * 300))
     times_ms = np.arange(1800).reshape(3, 600) * 1000
     summaries = CountSummaries([summarize_counts(table, part) for part in times_ms])
     count = SearchCounting(fields=["service"], interval_ms=900_000)
@@ -128,14 +127,14 @@ def test_summaries_answer_a_histogram_except_at_the_edge_of_its_time_range():
 
 
 def test_summaries_exclude_the_row_groups_that_lack_a_value():
-    tables = [extract(SUMMARIZED, RawLines(values, None)) for values in (SHOP[:1], SHOP, SHOP[1:])]
+    tables = [extract(SUMMARIZED, Records(values)) for values in (SHOP[:1], SHOP, SHOP[1:])]
     verdict = parse_query("service=MAIL").decide(ValueSummaries([*map(summarize_values, tables)]))
     assert np.array(verdict).tolist() == [[False, False, True], [False, True, True]]
 
 
 def test_summaries_of_scattered_times_and_many_services_are_small_and_still_count_levels():
     values = [b'{"level":"INFO","service":"s%d"}' % number for number in range(5000)]
-    table = extract(SUMMARIZED, RawLines(values, None))
+    table = extract(SUMMARIZED, Records(values))
     data = summarize_counts(table, np.arange(5000) * 10**10)
     assert len(data) + len(summarize_values(table)) < 200
     count = SearchCounting(fields=["level"])
@@ -149,7 +148,7 @@ def test_a_scan_that_counts_in_bulk_can_stop_anywhere(seed, monkeypatch):
     monkeypatch.setattr(bulk_counts, "_WINDOW_LINES", random.choice((8, 30, 999)))
     monkeypatch.setattr(bulk_counts, "_WINDOW_LINES_MIN", 4)
     values, headers = odd_lines(random, 80)
-    lines = RawLines([random.choice((value, *SHOP)) for value in values], headers)
+    lines = Records([random.choice((value, *SHOP)) for value in values], headers)
     times_ms = [NOW_MS + random.randrange(100) for _ in values]
     records = list(zip(range(80), times_ms, [None] * 80, *lines, strict=True))
     cuts = [0, *sorted(random.sample(range(1, 80), random.choice((0, 4, 50)))), 80]

@@ -11,7 +11,6 @@ from millstream_server.logs.line.formats.json_object import gathered
 from millstream_server.logs.line.formats.rows import JsonFormat
 from millstream_server.logs.line.layers import JSON, KEYED_ROWS, MESSAGE
 from millstream_server.logs.line.streams import without_mark
-from millstream_server.sealing.columns.shapes.plain_json import single_layer_objects
 from millstream_server.search.results.fields.tallying.members import (
     NAME_LENGTH_MAX,
     Member,
@@ -20,6 +19,7 @@ from millstream_server.search.results.fields.tallying.members import (
     members_in_columns,
     members_of,
 )
+from millstream_server.search.results.fields.tallying.plain_json import single_layer_objects
 from millstream_server.storage.batches import kafka_records
 
 TOPIC = "@topic"

@@ -13,12 +13,13 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line import streams
 from millstream_server.logs.line.fields import SOURCE_HEADERS
 from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.line.streams import DERIVED_FROM, PUSHED_FIELD, Headers
-from millstream_server.sealing.columns.cells import IRREGULAR, Cell, as_readings
-from millstream_server.sealing.columns.table import Cells, FieldTable, Integers
 
 Pairs = tuple[tuple[str, str], ...]
 # Grafana's histogram groups by `level`. Other metadata may differ in every line.
@@ -64,7 +65,7 @@ class RowOrigins(NamedTuple):
     cached: dict[str, Cells]
 
     @classmethod
-    def of(cls, row_count: int, headers: Sequence[Headers] | None) -> "RowOrigins":
+    def of(cls, headers: HeaderSets) -> "RowOrigins":
         """Return the origins of rows with these headers."""
         numbers: dict[LineOrigin, int] = {}
 
@@ -79,12 +80,11 @@ class RowOrigins(NamedTuple):
             shortened = [(name, text if name in _METADATA_KEPT else "") for name, text in pairs]
             return tuple(shortened), streams.pushed_level(metadata)
 
-        rows = headers or [()]
-        if rows.count(rows[0]) == len(rows):
-            rows = rows[:1]
-        parts = map(streams.split_headers, map(tuple, rows))
-        codes = np.array([number_of(pushed, *kept(metadata)) for pushed, metadata in parts])
-        return cls(np.broadcast_to(codes, row_count), list(numbers), {})
+        used, examples = group_rows(len(headers.codes), [headers.codes])
+        sets = map(headers.distinct.__getitem__, headers.codes[examples].tolist())
+        parts = map(streams.split_headers, sets)
+        codes = np.array([number_of(pushed, *kept(metadata)) for pushed, metadata in parts], int)
+        return cls(codes[used], list(numbers), {})
 
     def cells(self, field: str) -> Cells:
         """Return ``LineOrigin.cell`` for each row."""

@@ -5,11 +5,12 @@ remove colour codes. Such lines are left to the parser. For example, ``{"a":1,"a
 colons, whereas its decoded object has one when it is encoded again.
 """
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from itertools import chain, compress, count
-from operator import not_
+from itertools import chain, compress, count, repeat
+from operator import ne, not_
 from typing import Any
 
 import msgspec
@@ -17,32 +18,32 @@ import numpy as np
 import stringzilla
 from numpy.typing import NDArray
 
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
 from millstream_server.logs.line.fields import Fields
 from millstream_server.logs.line.formats.json_object import (
     COLON_OR_ESCAPE,
     JsonNumber,
     encode_colons,
 )
-from millstream_server.sealing.columns.shapes.objects import JsonObjects
 
 _SAMPLE_LINES = 64
 _STRUCT_KEYS_MAX = 64
 # If more than one in this many lines has other keys than the sample, dicts are faster after all.
 _LINES_PER_MISFIT_MIN = 32
+_ESCAPE_OR_COLOUR = re.compile(f"{COLON_OR_ESCAPE.pattern}|#033".encode())
 _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decode
 
 
 def decode_objects(
-    values: Sequence[bytes], keys: set[str] | None, *, as_dicts: bool = False
+    values: Sequence[bytes], *, as_dicts: bool = False
 ) -> tuple[JsonObjects, NDArray[np.intp]]:
-    """Return the objects whose members with these keys, or else with any key, are certainly right.
-    Also returns the indexes of their lines."""
+    """Return the objects that are certainly right, and the indexes of their lines."""
     objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
     objects = objects.without(failed)
     indexes = np.delete(np.arange(len(values)), list(failed))
     if failed:
         values = list(map(values.__getitem__, indexes.tolist()))
-    wrong = set(_inexact(values, objects, keys))
+    wrong = set(_inexact(values, objects))
     return objects.without(wrong), np.delete(indexes, list(wrong))
 
 
@@ -97,35 +98,20 @@ def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict
     return msgspec.json.Decoder(struct, float_hook=JsonNumber).decode, attributes
 
 
-def _inexact(values: Sequence[bytes], decoded: JsonObjects, keys: set[str] | None) -> Iterator[int]:
+def _inexact(values: Sequence[bytes], decoded: JsonObjects) -> Iterator[int]:
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
     data = b"".join(values)
     objects = decoded.objects
     has_escapes = _has_escaped_colon_or_colour(data)
-    if keys is not None and not has_escapes and _occur_once(keys & decoded.keys, decoded, data):
-        return
+    if has_escapes:
+        yield from compress(count(), map(_ESCAPE_OR_COLOUR.search, values))
     try:
         if has_escapes or _colons(encode_colons(objects)) != _colons(data):
-            for index, value in enumerate(values):
-                lacks_colon = encode_colons(objects[index]).count(b":") != value.count(b":")
-                if lacks_colon or (has_escapes and _has_escaped_colon_or_colour(value)):
-                    yield index
+            kept = map(bytes.count, map(encode_colons, objects), repeat(b":"))
+            yield from compress(count(), map(ne, kept, map(bytes.count, values, repeat(b":"))))
     except RecursionError:
         yield from range(len(values))
-
-
-def _occur_once(keys: set[str], objects: JsonObjects, data: bytes) -> bool:
-    """True if each object has one text for each key. For a few keys, this is cheaper than counting
-    colons. Numbers do not qualify, because any repeated key changes how the parser reads ``-0``."""
-    return (
-        all(key.isidentifier() and objects.types(key) == {str} for key in keys)
-        and not _contains(data, b"\\u")
-        and all(
-            stringzilla.count(data, f'"{key}"'.encode(), allowoverlap=True) == len(objects.objects)
-            for key in keys
-        )
-    )
 
 
 def _has_escaped_colon_or_colour(data: bytes) -> bool:

@@ -8,56 +8,41 @@ import numpy as np
 import pytest
 
 from millstream._search.deep_json import DEPTH_MAX
-from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.columns.cells import IRREGULAR, CellReadings, cell_of
+from millstream_server.logs.columns.parsing import parsed_lines
+from millstream_server.logs.columns.parsing.layers import text_formats
+from millstream_server.logs.columns.parsing.members import json_decoding as decoding
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.logs.line.levels import line_rank, rank_of
-from millstream_server.sealing.columns import extraction
-from millstream_server.sealing.columns.cells import IRREGULAR, CellReadings, as_readings, cell_of
-from millstream_server.sealing.columns.extraction import RawLines, extract
-from millstream_server.sealing.columns.nanos import NanosColumn
-from millstream_server.sealing.columns.shapes import decoding
+from millstream_server.sealing.columns.nanos import line_nanos
 from tests.fakes.escaped_lines import MUTATIONS
-from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, odd_lines
+from tests.fakes.odd_lines import (
+    FIELDS,
+    SAMPLE_TEXTS,
+    Records,
+    check_extraction,
+    extract,
+    odd_lines,
+)
 from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
 
 
 def cells_of(field, *texts, headers=()):
-    lines = RawLines([text.encode() for text in texts], [headers] * len(texts))
+    lines = Records([text.encode() for text in texts], [headers] * len(texts))
     return extract([field], lines).cells(field).at(np.arange(len(texts)))
 
 
 def extracted_nanos(values, times_ms):
-    nanos = NanosColumn(values, np.array(times_ms))
-    extract(["level"], RawLines(values, None), on_plain_json=nanos.add)
-    return nanos.finish().tolist()
-
-
-def check_extraction(fields, lines):
-    parsed = [lines.line(row) for row in range(len(lines.values))]
-    for name, cells in extract(fields, lines).columns.items():
-        field = LineField(name)
-        for line, cell in zip(parsed, cells.at(np.arange(len(parsed))), strict=True):
-            assert cell == cell_of(field, line), (name, line.text, line.headers)
-            if cell is IRREGULAR:
-                continue
-            readings = as_readings(cell)
-            assert set(readings.texts) == set(field.texts(line))
-            assert readings.exists == field.exists(line)
-            rank = line_rank(line, field)[0] if field.is_level else None
-            if field.is_level:
-                assert rank_of(readings.value or "") == rank
-            if rank is None:
-                assert [readings.value] == (field.shown_texts(line) or [None])
+    return line_nanos(Records(values).parsed(), np.array(times_ms)).tolist()
 
 
 @pytest.mark.parametrize("seed", range(10))
 def test_cells_of_odd_lines_equal_the_results_of_the_parser(seed, monkeypatch):
     random = Random(seed)
     for _ in range(30):
-        monkeypatch.setattr(extraction, "_BLOCK_LINES", random.choice((3, 25, 999)))
+        monkeypatch.setattr(text_formats, "_RE2_TEXTS_MIN", random.choice((1, 25, 999)))
         monkeypatch.setattr(decoding, "_SAMPLE_LINES", random.choice((1, 99)))
         monkeypatch.setattr(decoding, "_LINES_PER_MISFIT_MIN", random.choice((1, 99)))
         fields = random.choice((FIELDS, ["level"], random.sample(FIELDS, 3)))
@@ -66,7 +51,8 @@ def test_cells_of_odd_lines_equal_the_results_of_the_parser(seed, monkeypatch):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
-def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
+def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row, monkeypatch):
+    monkeypatch.setattr(text_formats, "_RE2_TEXTS_MIN", 1)
     random = Random(row.name)
     values = [
         wrap(mutate(random, random.choice(row.samples).text)).encode()
@@ -74,7 +60,7 @@ def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
         for mutate in MUTATIONS.values()
     ]
     names = [name for sample in row.samples for name in sample.fields]
-    check_extraction(["level", "service", "host", *names], RawLines(values, None))
+    check_extraction(["level", "service", "host", *names], Records(values))
 
 
 @pytest.mark.parametrize(
@@ -106,13 +92,13 @@ def test_a_repeated_key_has_the_cells_that_the_parser_finds(key):
     firsts = ('"ERROR"', '"3"', '"level=warn"', '{"level":"warn"}')
     for first, rest in product(firsts, ("", ',"level":"INFO"', ',"level":-0')):
         texts = [f'{{{member}"{key}":""{rest}}}' for member in ("", f'"{key}" :{first},', "")]
-        check_extraction(["level"], RawLines([text.encode() for text in texts], None))
+        check_extraction(["level"], Records([text.encode() for text in texts]))
 
 
 def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
     value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
     for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
-        check_extraction(["level"], RawLines([value[:at] + byte + value[at + 1 :]], None))
+        check_extraction(["level"], Records([value[:at] + byte + value[at + 1 :]]))
 
 
 @pytest.mark.parametrize("rare", ['{"extra":{"n":2}}', '{"\\"":1,"n":2}', '{"":1,"n":2}', "n=2"])
@@ -154,7 +140,9 @@ def test_deep_lines_have_cells_unless_a_scan_must_report_them():
 )
 def test_a_field_is_looked_up_once_for_similar_lines(template, monkeypatch):
     lookups = []
-    monkeypatch.setattr(extraction, "cell_of", lambda *both: lookups.append(both) or cell_of(*both))
+    monkeypatch.setattr(
+        parsed_lines, "cell_of", lambda *both: lookups.append(both) or cell_of(*both)
+    )
     assert cells_of("bytes", *(template % size for size in range(99))) == [*map(str, range(99))]
     assert len(lookups) == 1
 
@@ -184,4 +172,4 @@ def test_a_message_supplies_each_field_of_its_format(row):
     for sample, mutate in product(row.samples, MUTATIONS.values()):
         value = json.dumps({"message": mutate(random, sample.text)}).encode()
         for name in sample.fields:
-            check_extraction([name], RawLines([value], None))
+            check_extraction([name], Records([value]))

@@ -3,14 +3,19 @@
 ``pa.array`` and ``to_numpy`` would import pandas if it is installed, which delays a worker's start.
 """
 
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from io import BytesIO
+from itertools import repeat
+from operator import is_
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-Numbers = NDArray[np.signedinteger[Any]]
+Numbers = NDArray[np.integer[Any]]
 Flags = NDArray[np.bool_]
+_Null = TypeVar("_Null", bytes, None)
 
 
 class Strings(NamedTuple):
@@ -75,6 +80,44 @@ def string_array(strings: Strings) -> pa.Array:
     bounds = pa.py_buffer(strings.bounds.astype(np.int32))
     buffers = [_validity(strings.is_null), bounds, pa.py_buffer(strings.data)]
     return pa.Array.from_buffers(pa.binary(), len(strings.bounds) - 1, buffers)
+
+
+def binary_array(items: Sequence[bytes | None]) -> pa.Array:
+    """Return a binary array of Python's byte strings."""
+    is_null = np.fromiter(map(is_, items, repeat(None)), bool, len(items))
+    present = list(filter(None, items))
+    sizes = np.zeros(len(items) + 1, np.int64)
+    sizes[1:][np.fromiter(map(bool, items), bool, len(items))] = list(map(len, present))
+    data = memoryview(b"".join(present))
+    return string_array(Strings(sizes.cumsum(), data, is_null if is_null.any() else None))
+
+
+def listed(array: pa.Array, null: _Null) -> list[bytes | _Null]:
+    """Return the items of a binary array, with ``null`` for each null. ``to_pylist`` is several
+    times slower in older versions of pyarrow."""
+    bounds, data, is_null = strings_of(array)
+    read = BytesIO(data[bounds[0] : bounds[-1]]).read
+    items: list[bytes | _Null] = list(map(read, np.diff(bounds).tolist()))
+    if is_null is not None:
+        for index in np.flatnonzero(is_null).tolist():
+            items[index] = null
+    return items
+
+
+def taken(array: pa.Array, indexes: Numbers) -> pa.Array:
+    """Return a copy of some items."""
+    return array.take(number_array(indexes, pa.int64()))
+
+
+def slice_codes(data: memoryview, starts: Numbers, ends: Numbers) -> tuple[Numbers, pa.Array]:
+    """Return a code for each of some ascending slices, and the distinct slices."""
+    if not len(starts):
+        return starts, binary_array([])
+    # The gaps between the slices become null items, so that nothing is copied.
+    bounds = np.column_stack([starts, ends]).ravel()
+    is_gap = np.arange(len(bounds) - 1) % 2 == 1
+    encoded = string_array(Strings(bounds, data, is_gap)).dictionary_encode()
+    return numbers_of(encoded.indices)[::2], encoded.dictionary
 
 
 def header_array(headers: Headers, kind: pa.DataType) -> pa.Array:

@@ -8,15 +8,12 @@ from typing import Any
 
 import msgspec
 
+from millstream_server.logs.columns.lists import identical_to, objects_of
+from millstream_server.logs.columns.parsing.members.flat import MISSING, MemberInputs
 from millstream_server.logs.line.fields import NESTED, Fields
 from millstream_server.logs.line.formats.json_object import JsonNumber
 from millstream_server.logs.line.layers import MESSAGE
 
-#: The keys that lead to a member, and an *input* for each object. Inputs are equal only if the
-#: parser cannot tell the members apart. Only texts and numbers stand for themselves.
-Place = tuple[tuple[str, ...], Sequence[Hashable]]
-
-MISSING = msgspec.UNSET
 _OBJECT = object()
 _EMPTY_ARRAY = object()
 _UNCHANGED = {str, int, JsonNumber, type(None), type(MISSING)}
@@ -61,6 +58,13 @@ class JsonObjects:
             return list(map(attrgetter(self._attributes[key]), self.objects))
         return list(map(dict.get, self.objects, repeat(key), repeat(MISSING)))
 
+    def as_dict(self, index: int) -> Fields:
+        """Return one object."""
+        if not self._attributes:
+            return dict(self.objects[index])
+        members = zip(self._attributes, msgspec.structs.astuple(self.objects[index]), strict=True)
+        return {key: value for key, value in members if value is not MISSING}
+
     def columns(self) -> dict[str, list[Any]] | None:
         """Return ``values`` for every key, or None for dicts, which may have any number of keys."""
         if not self._attributes:
@@ -69,7 +73,7 @@ class JsonObjects:
         width = len(self._attributes)
         return {key: cells[index::width] for index, key in enumerate(self._attributes)}
 
-    def places(self, names: Sequence[str]) -> Iterator[Place]:
+    def places(self, names: Sequence[str]) -> Iterator[MemberInputs]:
         """Yield every place at which ``LineField.locate_in`` may find one of these names."""
         yield from self._places(names)
         for key in (*NESTED, MESSAGE):
@@ -85,7 +89,7 @@ class JsonObjects:
         """Return the types that one member has in the objects."""
         return self._member(key)[1]
 
-    def _places(self, names: Sequence[str]) -> Iterator[Place]:
+    def _places(self, names: Sequence[str]) -> Iterator[MemberInputs]:
         for name in names:
             if name in self.keys:
                 yield (*self._path, name), self.inputs(name)
@@ -94,15 +98,16 @@ class JsonObjects:
                 if name[:dot] in self.keys:
                     yield from self._places_within(name[:dot], [name[dot + 1 :]])
 
-    def _places_within(self, key: str, names: Sequence[str]) -> Iterator[Place]:
+    def _places_within(self, key: str, names: Sequence[str]) -> Iterator[MemberInputs]:
         values, types = self._member(key)
         path = (*self._path, key)
         if any(issubclass(each, list) for each in types):
             yield path, [_input(value) if isinstance(value, list) else MISSING for value in values]
         if dict in types:
             if key not in self._inner:
-                inner = [value if type(value) is dict else _NO_FIELDS for value in values]
-                self._inner[key] = JsonObjects(inner, path=path)
+                inner = objects_of(values, len(values))
+                inner[~identical_to(list(map(type, values)), dict)] = _NO_FIELDS
+                self._inner[key] = JsonObjects(inner.tolist(), path=path)
             yield from self._inner[key]._places(names)
 
     def _member(self, key: str) -> tuple[list[Any], set[type]]:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from millstream_server.sealing.columns.cells import (
+from millstream_server.logs.columns.cells import (
     IRREGULAR,
     Cell,
     CellReadings,
@@ -114,3 +114,11 @@ def group_rows(row_count: int, columns: Sequence[Integers]) -> tuple[Integers, I
 def _ranks(numbers: Integers) -> tuple[Integers, int]:
     distinct, ranks = np.unique(numbers, return_inverse=True)
     return ranks, len(distinct)
+
+
+def occurrence_numbers(keys: Integers) -> Integers:
+    """Return how many equal keys precede each key. Equal keys must be adjacent."""
+    indexes = np.arange(len(keys))
+    is_first = np.ones(len(keys), bool)
+    is_first[1:] = keys[1:] != keys[:-1]
+    return indexes - np.maximum.accumulate(indexes * is_first)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:  # The broker parses queries, and must not import numpy.
 
 Mask: TypeAlias = "NDArray[np.bool_]"
 
-_TEXT_LENGTH_MAX = 256
+TEXT_LENGTH_MAX = 256
 _TEXTS_MAX = 8
 
 
@@ -83,7 +83,7 @@ def cell_of(field: LineField, line: ParsedLine) -> Cell:
 
 def fits_cell(text: str) -> bool:
     """True if a cell may have this text. A final line break is read differently in some lines."""
-    return len(text) <= _TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text
+    return len(text) <= TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text
 
 
 def as_readings(cell: str | CellReadings | None) -> CellReadings:

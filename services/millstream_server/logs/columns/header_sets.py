@@ -1,0 +1,214 @@
+"""The headers of many records, with each distinct list of headers stored once.
+
+The lines of one source have the same headers, except that a pushed line has its nanoseconds in the
+reserved header. They are kept apart. For example, lines whose last headers are ``8,1,250000`` and
+``8,1,17`` share one *set*, whose last header is ``8,1,0``.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property
+from itertools import chain, count
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns import buffers
+from millstream_server.logs.columns.buffers import Strings, binary_array, listed, slice_codes
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import integers_of, lengths_of
+from millstream_server.logs.columns.table import Integers, group_rows, occurrence_numbers
+from millstream_server.logs.line.fields import STREAM_HEADER
+from millstream_server.logs.line.streams import Headers
+
+HEADERS_TYPE = pa.list_(
+    pa.field("element", pa.struct([("name", pa.binary()), ("value", pa.binary())]))
+)
+_RESERVED_NAME = np.frombuffer(STREAM_HEADER.encode(), np.uint8)
+_DIGITS_MAX = 6
+_NULL_LENGTH = -1
+
+
+class NamedHeaders(NamedTuple):
+    """One header from each of some sets."""
+
+    name: str
+    #: The numbers of the sets.
+    sets: Integers
+    values: list[bytes | None]
+
+
+class DistinctHeaders:
+    """The sets, which all selections of the same rows share."""
+
+    def __init__(self, array: pa.Array) -> None:
+        """``array`` has the type ``HEADERS_TYPE``, and is not a slice of a longer array."""
+        self.array = array
+        self._decoded: dict[int, Headers] = {}
+
+    def __len__(self) -> int:
+        return len(self.array)
+
+    def __getitem__(self, number: int) -> Headers:
+        headers = self._decoded.get(number)
+        if headers is None:
+            start, end = self._bounds[number : number + 2].tolist()
+            codes, names = self._names
+            own_names = map(names.__getitem__, codes[start:end].tolist())
+            values = listed(self.array.values.field(1)[start:end], None)
+            headers = self._decoded[number] = tuple(zip(own_names, values, strict=True))
+        return headers
+
+    def named(self, wanted: Collection[str]) -> Iterator[NamedHeaders]:
+        """Yield the headers that have one of these names. Those of each set keep their order."""
+        codes, names = self._names
+        items = np.flatnonzero(np.array([name in wanted for name in names], bool).take(codes))
+        sets = self._bounds.searchsorted(items, "right") - 1
+        groups, examples = group_rows(len(items), [occurrence_numbers(sets), codes[items]])
+        for group, example in enumerate(examples.tolist()):
+            own = groups == group
+            values = listed(buffers.taken(self.array.values.field(1), items[own]), None)
+            yield NamedHeaders(names[codes[items[example]]], sets[own], values)
+
+    @cached_property
+    def _bounds(self) -> Integers:
+        return buffers.headers_of(self.array).bounds
+
+    @cached_property
+    def _names(self) -> tuple[Integers, list[str]]:
+        """A code for the name of each header, and the name for each code."""
+        names = self.array.values.field(0)
+        if not len(names):
+            return np.zeros(0, np.intp), []
+        encoded = names.dictionary_encode(null_encoding="encode")
+        texts = [name.decode("utf-8", "replace") for name in listed(encoded.dictionary, b"")]
+        return buffers.numbers_of(encoded.indices), texts
+
+
+class HeaderSets(NamedTuple):
+    """The headers of some rows."""
+
+    #: For each row, the number of its set.
+    codes: Integers
+    #: For each row, the number that replaces the 0 at the end of its set's reserved header.
+    nanos: Integers
+    distinct: DistinctHeaders
+
+    @classmethod
+    def none(cls, row_count: int) -> "HeaderSets":
+        """Return the headers of rows that have none."""
+        zeros = np.zeros(row_count, np.int32)
+        return cls(zeros, zeros, DistinctHeaders(_array_of([()])))
+
+    @classmethod
+    def of(cls, rows: Sequence[Headers]) -> "HeaderSets":
+        """Return the headers of decoded records."""
+        numbers: dict[Headers, int] = defaultdict(count().__next__)
+        codes = integers_of(map(numbers.__getitem__, map(tuple, rows)), len(rows))
+        return cls.from_arrow(_array_of(list(numbers))).take(codes)
+
+    @classmethod
+    def from_arrow(cls, column: pa.Array) -> "HeaderSets":
+        """Return the headers of a column of the type ``HEADERS_TYPE``."""
+        bounds, names, values = buffers.headers_of(column)
+        if bounds[0] == bounds[-1]:
+            return cls.none(len(column))
+        digit_counts, nanos = _final_numbers(bounds, names, values)
+        # Equal bytes are not enough, because they may be divided into other headers.
+        lengths = np.column_stack([np.diff(names.bounds), np.diff(values.bounds)]).astype(np.int32)
+        if values.is_null is not None:
+            lengths[values.is_null, 1] = _NULL_LENGTH
+        has_nanos = digit_counts > 0
+        lengths[bounds[1:][has_nanos] - 1, 1] -= digit_counts[has_nanos]
+        starts = bounds[:-1].astype(np.int64)
+        ends = bounds[1:].astype(np.int64)
+        keys = [
+            has_nanos.astype(np.int8),
+            slice_codes(names.data, names.bounds[starts], names.bounds[ends])[0],
+            slice_codes(values.data, values.bounds[starts], values.bounds[ends] - digit_counts)[0],
+            slice_codes(lengths.data, starts * lengths.strides[0], ends * lengths.strides[0])[0],
+        ]
+        codes, examples = group_rows(len(column), keys)
+        sets = _with_zero_nanos(buffers.taken(column, examples), digit_counts[examples])
+        return cls(codes, nanos, DistinctHeaders(sets))
+
+    def take(self, rows: Integers) -> "HeaderSets":
+        """Return the headers of some rows."""
+        return HeaderSets(self.codes[rows], self.nanos[rows], self.distinct)
+
+    def at(self, row: int) -> Headers:
+        """Return the exact headers of a row."""
+        headers = self.distinct[self.codes.item(row)]
+        nanos = self.nanos.item(row)
+        if not nanos:
+            return headers
+        name, value = headers[-1]
+        assert value is not None
+        return (*headers[:-1], (name, b"%s%d" % (value[:-1], nanos)))
+
+
+def _array_of(rows: Sequence[Headers]) -> pa.Array:
+    items = list(chain.from_iterable(rows))
+    names = binary_array([name.encode("utf-8", "replace") for name, _ in items])
+    values = binary_array([value for _, value in items])
+    bounds = np.append(0, np.cumsum(lengths_of(rows)))
+    headers = buffers.Headers(bounds, buffers.strings_of(names), buffers.strings_of(values))
+    return buffers.header_array(headers, HEADERS_TYPE)
+
+
+def _final_numbers(bounds: Integers, names: Strings, values: Strings) -> tuple[Integers, Integers]:
+    """Return the digit count and the value of the number at the end of each row's reserved header.
+    Both are 0 unless a comma precedes the number, and its usual spelling gives the same bytes."""
+    digit_counts = np.zeros(len(bounds) - 1, np.int32)
+    nanos = np.zeros(len(bounds) - 1, np.int32)
+    rows = np.flatnonzero(np.diff(bounds))
+    items = bounds[rows + 1] - 1
+    is_reserved = _is_reserved(names, items) & (values.bounds[items + 1] > values.bounds[items])
+    rows = rows[is_reserved]
+    items = items[is_reserved]
+    # The last bytes of each value, from its end. Its first byte fills the places before its start.
+    positions = values.bounds[items + 1, np.newaxis] - 1 - np.arange(_DIGITS_MAX + 1)
+    tails = np.frombuffer(values.data, np.uint8)[
+        np.maximum(positions, values.bounds[items, np.newaxis])
+    ]
+    digits = tails - np.uint8(ord("0"))
+    is_digit = np.logical_and.accumulate(digits < 10, axis=1)
+    counts = is_digit[:, :_DIGITS_MAX].sum(axis=1)
+    indexes = np.arange(len(rows))
+    is_usual = (counts == 1) | (digits[indexes, counts - 1] != 0)
+    is_usual &= (counts > 0) & (tails[indexes, counts] == ord(","))
+    digit_counts[rows] = counts * is_usual
+    nanos[rows] = (digits * is_digit) @ 10 ** np.arange(_DIGITS_MAX + 1) * is_usual
+    return digit_counts, nanos
+
+
+def _is_reserved(names: Strings, items: Integers) -> Mask:
+    starts = names.bounds[items]
+    is_reserved: Mask = names.bounds[items + 1] - starts == len(_RESERVED_NAME)
+    positions = starts[is_reserved, np.newaxis] + np.arange(len(_RESERVED_NAME))
+    spelled = np.frombuffer(names.data, np.uint8)[positions]
+    is_reserved[is_reserved] = (spelled == _RESERVED_NAME).all(axis=1)
+    return is_reserved
+
+
+def _with_zero_nanos(sets: pa.Array, digit_counts: Integers) -> pa.Array:
+    """Replace the last digits of some sets with one 0."""
+    has_nanos = digit_counts > 0
+    if not has_nanos.any():
+        return sets
+    bounds, names, values = buffers.headers_of(sets)
+    items = bounds[1:][has_nanos] - 1
+    extra_counts = digit_counts[has_nanos] - 1
+    ends = values.bounds[items + 1]
+    data = np.frombuffer(values.data, np.uint8).copy()
+    data[ends - 1] = ord("0")
+    removed = [(ends - 1 - extra)[extra_counts >= extra] for extra in range(1, _DIGITS_MAX)]
+    shifts = np.zeros(len(values.bounds), np.int32)
+    shifts[items + 1] = extra_counts
+    shortened = Strings(
+        values.bounds - shifts.cumsum(),
+        np.delete(data, np.concatenate(removed)).data,
+        values.is_null,
+    )
+    return buffers.header_array(buffers.Headers(bounds, names, shortened), HEADERS_TYPE)

@@ -1,0 +1,57 @@
+"""Moves between Python's lists and NumPy's arrays, with loops that run in C."""
+
+from collections.abc import Iterable, Sequence
+from itertools import repeat
+from operator import contains, is_, truth
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+
+#: An array of Python objects. Selecting from it is much faster than selecting from a list.
+Objects = NDArray[np.object_]
+
+
+def objects_of(items: Iterable[Any], count: int) -> Objects:
+    """Return items as an array. Unlike ``np.array``, this does not look into them."""
+    return np.fromiter(items, object, count)
+
+
+def integers_of(items: Iterable[int], count: int) -> Integers:
+    """Return integers as an array."""
+    return np.fromiter(items, np.intp, count)
+
+
+def mask_of(items: Iterable[object]) -> Mask:
+    """Return which items are true."""
+    return _flags(map(truth, items))
+
+
+def lengths_of(items: Sequence[Any]) -> Integers:
+    """Return the length of each item."""
+    return integers_of(map(len, items), len(items))
+
+
+def identical_to(items: Sequence[Any] | Objects, wanted: object) -> Mask:
+    """Return which items are this object."""
+    return _flags(map(is_, items, repeat(wanted)))
+
+
+def are_texts(items: Sequence[Any] | Objects) -> Mask:
+    """Return which items have exactly the type ``str``, which excludes the numbers of JSON."""
+    return _flags(map(is_, map(type, items), repeat(str)))
+
+
+def containing(texts: Sequence[str], parts: Iterable[str]) -> Mask:
+    """Return which texts contain any of the parts."""
+    found = np.zeros(len(texts), bool)
+    for part in filter("".join(texts).__contains__, parts):
+        found |= _flags(map(contains, texts, repeat(part)))
+    return found
+
+
+def _flags(items: Iterable[bool]) -> Mask:
+    return np.frombuffer(bytearray(items), bool)  # This is faster than np.fromiter.

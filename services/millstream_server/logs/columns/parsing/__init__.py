@@ -1,0 +1,1 @@
+"""The bulk parser. `parsed_lines` is its entry."""

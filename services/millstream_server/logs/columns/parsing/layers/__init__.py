@@ -1,0 +1,1 @@
+"""Recognizes the formats of many lines, and of the texts within them."""

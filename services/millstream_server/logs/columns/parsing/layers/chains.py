@@ -1,0 +1,172 @@
+"""Finds the layers of many lines, as ``layers_from`` does for one.
+
+The work proceeds by *depth*. In a mixture of nginx lines and of Docker's lines around nginx lines,
+depth 0 has a group for each of the two formats. Depth 1 has another group of nginx lines, found in
+the inner texts of all groups at depth 0, and its requests have no format, so there is no depth 2.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    identical_to,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
+from millstream_server.logs.columns.parsing.layers.json_formats import json_groups
+from millstream_server.logs.columns.parsing.layers.logfmt import logfmt_groups
+from millstream_server.logs.columns.parsing.layers.text_formats import text_groups
+from millstream_server.logs.columns.parsing.members.flat import MISSING, ListedMembers
+from millstream_server.logs.columns.parsing.members.json_decoding import decode_objects
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.texts import CharacterClass, Texts, visible_texts
+from millstream_server.logs.line.formats.json_object import parse_object
+from millstream_server.logs.line.layers import LAYERS_MAX
+
+_OBJECT_START = CharacterClass(r"[\s{]")
+
+
+class LayerChains:
+    """``ParsedLine.layers`` for each line."""
+
+    def __init__(self, lines: RawLines) -> None:
+        self._row_count = len(lines)
+        #: The lines about which this object says nothing, because only the parser can read them.
+        self.is_unsure: Mask = lines.is_huge
+        #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
+        self.texts: Objects = np.full(len(lines), "", object)
+        #: The groups at each depth. A line is in at most one group of a depth.
+        self.depths: list[list[LayerGroup]] = []
+        groups = self._outermost(lines)
+        texts = self.texts
+        while groups:
+            self.depths.append(groups)
+            if len(self.depths) == LAYERS_MAX:
+                break
+            groups, texts = self._within(groups, texts)
+
+    def _outermost(self, lines: RawLines) -> list[LayerGroup]:
+        # JSON is decoded from the stored bytes, which saves converting them to text.
+        rows = np.flatnonzero(lines.starting_with(b"{") & ~self.is_unsure)
+        objects, indexes = decode_objects(_values(lines, rows))
+        groups = list(json_groups(rows[indexes], objects))
+        is_left = ~self.is_unsure
+        is_left[rows[indexes]] = False
+        rows = np.flatnonzero(is_left)
+        decoded = map(bytes.decode, _values(lines, rows), repeat("utf-8"), repeat("replace"))
+        texts, _ = visible_texts(objects_of(decoded, len(rows)))
+        self.texts[rows] = texts
+        return groups + self._recognized(rows, Texts(texts.tolist()))
+
+    def _within(
+        self, outer: Sequence[LayerGroup], outer_texts: Objects
+    ) -> tuple[list[LayerGroup], Objects]:
+        """Return the groups at the next depth, and the text of each row in which they lie."""
+        rows = rows_in(outer)
+        inner = np.concatenate([group.inner for group in outer])
+        has_inner = mask_of(inner)
+        rows = rows[has_inner]
+        inner = inner[has_inner]
+        visible, is_coloured = visible_texts(inner)
+        # Such a colour code can hide a name from `LineField.may_be_named_in`.
+        self.is_unsure[rows[is_coloured]] = True
+        # A format that only describes its text would be found in that text again.
+        is_last = inner == outer_texts[rows]
+        self.is_unsure[rows[is_last][visible[is_last] != inner[is_last]]] = True
+        rows = rows[~is_last]
+        texts: Objects = np.full(self._row_count, "", object)
+        texts[rows] = visible[~is_last]
+        groups = self._recognized(rows, Texts(texts[rows].tolist()))
+        has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
+        groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
+        groups += _after_times(outer, texts, has_no_format)
+        return [group for group in groups if len(group.rows)], texts
+
+    def _recognized(self, rows: Integers, texts: Texts) -> list[LayerGroup]:
+        """Return the groups of ``recognize``. ``rows`` has the row of each text."""
+        groups: list[LayerGroup] = []
+        if len(rows):
+            # An object cannot be logfmt.
+            groups += self._json_groups(rows, texts)
+            groups += logfmt_groups(rows, texts)
+            groups += text_groups(rows, texts, ~self._mask(rows_in(groups))[rows])
+        return groups
+
+    def _json_groups(self, rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
+        candidates = np.flatnonzero(texts.starting_with(_OBJECT_START))
+        unindented = map(str.lstrip, texts.take(candidates).items)
+        candidates = candidates[mask_of(map(str.startswith, unindented, repeat("{")))]
+        if not len(candidates):
+            return
+        items = texts.take(candidates).items
+        encoded = map(str.encode, items, repeat("utf-8"), repeat("surrogatepass"))
+        objects, indexes = decode_objects(list(encoded))
+        yield from json_groups(rows[candidates[indexes]], objects)
+        parsed = {}
+        for index in np.delete(candidates, indexes).tolist():
+            try:
+                fields = parse_object(texts.items[index])
+            except RecursionError:
+                self.is_unsure[rows[index]] = True
+            else:
+                if fields is not None:
+                    parsed[index] = fields
+        yield from json_groups(rows[list(parsed)], JsonObjects(list(parsed.values())))
+
+    def _mask(self, rows: Integers) -> Mask:
+        mask = np.zeros(self._row_count, bool)
+        mask[rows] = True
+        return mask
+
+
+def _values(lines: RawLines, rows: Integers) -> list[bytes]:
+    return listed(lines.values if len(rows) == len(lines) else taken(lines.values, rows), b"")
+
+
+class _HeldWrappers:
+    """In a program's own message, ``cart | no stock`` is not the prefix of a container."""
+
+    def __init__(self, outer: Sequence[LayerGroup], row_count: int) -> None:
+        self._outer = outer
+        self._row_count = row_count
+
+    def among(self, group: LayerGroup) -> LayerGroup:
+        """Return the layers that their outer layers may hold."""
+        if not group.format.is_wrapper:
+            return group
+        has_level = np.zeros(self._row_count, bool)
+        for outer in self._outer:
+            if not outer.format.is_wrapper:
+                has_level[outer.rows] = outer.having("level")
+        return group.only(group.having("time") | ~has_level[group.rows])
+
+
+def _after_times(
+    outer: Sequence[LayerGroup], texts: Objects, has_no_format: Mask
+) -> Iterator[LayerGroup]:
+    """Find the levels in texts such as ``[main] ERROR no stock``, whose time is in the wrapper."""
+    wrappers = []
+    for group in outer:
+        if group.format.is_wrapper:
+            has_no_rank = True if group.ranks is None else identical_to(group.ranks, MISSING)
+            own = group.only(has_no_format[group.rows] & has_no_rank)
+            wrappers.append(own.only(are_texts(own.values("time"))))
+    if not wrappers:
+        return
+    rows = rows_in(wrappers)
+    times = np.concatenate([group.values("time") for group in wrappers])
+    timed = Texts(list(map("[{}] {}".format, times, texts[rows])))
+    for found in text_groups(rows, timed, np.ones(len(rows), bool)):
+        group = found.only(found.having("level"))
+        members = ListedMembers({"level": group.values("level").tolist()})
+        indexes = np.arange(len(group.rows))
+        yield group._replace(members=members, indexes=indexes, inner=texts[group.rows], ranks=None)

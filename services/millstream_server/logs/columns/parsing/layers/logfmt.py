@@ -1,0 +1,68 @@
+"""Recognizes logfmt in many texts, as ``logfmt_layer`` does for one."""
+
+from collections.abc import Iterator, Sequence, Set
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.lists import mask_of, objects_of
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
+from millstream_server.logs.columns.parsing.layers.json_formats import with_messages
+from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
+from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames, PairTokens
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.texts import CharacterClass, Texts
+from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT, unescaped
+from millstream_server.logs.line.layers import LOGFMT, logfmt_layer
+
+_WORD_END = CharacterClass(r"[\n =]")
+
+
+def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
+    """Yield the layers of the texts that are logfmt. ``rows`` has the row of each text."""
+    # The first word must have an equals sign.
+    stops = np.flatnonzero(_WORD_END.of(texts.codes))
+    indexes = np.flatnonzero(texts.codes[stops[stops.searchsorted(texts.bounds[:-1])]] == ord("="))
+    candidates = texts.take(indexes).items
+    indexes = indexes[mask_of(map(WHOLE_LOGFMT.fullmatch, candidates))]
+    if not len(indexes):
+        return
+    names = PairNames(texts.take(indexes))
+    tokens = PairTokens(names)
+    # In logfmt, single quotes are part of a value.
+    needs_parser = tokens.is_unsure_row.copy()
+    needs_parser[names.rows[tokens.is_token & tokens.is_single_quoted]] = True
+    group = with_messages(LOGFMT, rows[indexes], _ExactPairs(names, tokens))
+    has_message = mask_of(group.inner) & ~needs_parser
+    if has_message.any():
+        yield group.only(has_message)
+    others = indexes[needs_parser]
+    yield from groups_of(rows[others], list(map(logfmt_layer, texts.take(others).items)))
+
+
+class _ExactPairs(FlatMembers):
+    """The values of logfmt. A repeated name has an input that equals no other."""
+
+    def __init__(self, names: PairNames, tokens: PairTokens) -> None:
+        self._names = names
+        self._tokens = tokens
+        self._is_escaped = tokens.is_double_quoted & tokens.containing("\\")
+
+    @property
+    def keys(self) -> Set[str]:
+        return self._names.names
+
+    def values(self, key: str) -> Sequence[object]:
+        names = self._names
+        tokens = self._tokens
+        signs = names.signs_of(key)
+        signs = signs[tokens.is_token[signs]]
+        found = objects_of(names.texts.slices(tokens.starts[signs], tokens.ends[signs]), len(signs))
+        escaped = np.flatnonzero(self._is_escaped[signs])
+        found[escaped] = objects_of(map(unescaped, found[escaped]), len(escaped))
+        rows = names.rows[signs]
+        values = objects_of(repeat(MISSING), len(names.texts))
+        values[rows] = found
+        repeated = rows[1:][rows[1:] == rows[:-1]]
+        values[repeated] = objects_of(iter(object, None), len(repeated))
+        return values.tolist()  # type: ignore[no-any-return]

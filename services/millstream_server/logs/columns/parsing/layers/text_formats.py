@@ -1,0 +1,133 @@
+"""Recognizes the text formats of many texts, as ``text_layer`` does for one.
+
+The starts of the texts rule out most formats. The others are tried in the order of the table, each
+on all texts that may have it. A line of nginx thus costs one match in Python's engine, whose groups
+become columns when they are needed.
+"""
+
+import re
+from collections.abc import Iterator, Sequence, Set
+from functools import partial
+from itertools import compress, repeat
+from operator import getitem, itemgetter
+
+import numpy as np
+
+from millstream_server.logs.columns.buffers import taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
+from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
+from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.texts import Texts, matching
+from millstream_server.logs.line.formats.rows import TextFormat
+from millstream_server.logs.line.layers import (
+    ABSENT_VALUES,
+    MESSAGE,
+    PARSED_GROUPS,
+    CompiledFormat,
+    compiled_formats,
+    rank_of_code,
+    text_layer,
+)
+
+# Preparing RE2 takes longer than trying all formats on fewer texts in Python's engine.
+_RE2_TEXTS_MIN = 128
+_SAMPLE_TEXTS = 16
+_AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
+
+
+def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[LayerGroup]:
+    """Yield the layers of the wanted texts that have a text format. ``rows`` has their rows."""
+    starts = TextStarts(texts) if is_wanted.sum() >= _RE2_TEXTS_MIN else None
+    is_remaining = is_wanted.copy()
+    for number, compiled in enumerate(compiled_formats(only_wrappers=False)):
+        indexes: Integers = np.flatnonzero(
+            is_remaining & starts.may_have(number) if starts else is_remaining
+        )
+        if not len(indexes):
+            continue
+        indexes = _without_hopeless(compiled.pattern, texts, indexes)
+        candidates = texts.take(indexes).items
+        results = list(map(compiled.pattern.match, candidates))
+        indexes = indexes[mask_of(results)]
+        if len(indexes):
+            is_remaining[indexes] = False
+            matched = list(compress(candidates, results))
+            yield from _groups(compiled, rows[indexes], matched, list(filter(None, results)))
+
+
+def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
+    """If a pattern rejects most of a sample, let RE2 reject the other texts, which is faster."""
+    if len(indexes) < _RE2_TEXTS_MIN:
+        return indexes
+    sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
+    if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
+        return indexes
+    return indexes[matching(taken(texts.array, indexes), relaxed(pattern))]
+
+
+def _groups(
+    compiled: CompiledFormat, rows: Integers, texts: list[str], matches: list[re.Match[str]]
+) -> Iterator[LayerGroup]:
+    members = _MatchedGroups(compiled, matches)
+    ends = map(slice, map(re.Match.end, matches), repeat(None))
+    inner = objects_of(map(getitem, texts, ends), len(texts))
+    messages = members.named(MESSAGE)
+    if messages is not None:
+        inner = np.where(identical_to(messages, MISSING), inner, messages)
+    group = LayerGroup(
+        compiled.format,
+        rows,
+        members,
+        np.arange(len(rows)),
+        inner,
+        _ranks(compiled.format, matches),
+        spells_names=False,
+    )
+    needs_parser = np.zeros(len(rows), bool)
+    for name in filter(compiled.pattern.groupindex.__contains__, PARSED_GROUPS):
+        needs_parser |= mask_of(map(itemgetter(name), matches))
+    if not needs_parser.all():
+        yield group.only(~needs_parser)
+    parse = partial(text_layer, only_wrappers=False)
+    yield from groups_of(rows[needs_parser], list(map(parse, compress(texts, needs_parser))))
+
+
+def _ranks(row: TextFormat, matches: Sequence[re.Match[str]]) -> Objects | None:
+    if row.codes is None:
+        return None
+    codes = list(map(itemgetter(row.codes.group), matches))
+    ranks = {code: rank_of_code(row.name, code) for code in set(codes)}
+    known = {code: rank for code, rank in ranks.items() if rank is not None}
+    return objects_of(map(known.get, codes, repeat(MISSING)), len(codes))
+
+
+class _MatchedGroups(FlatMembers):
+    """The fields in the matches of one format."""
+
+    def __init__(self, compiled: CompiledFormat, matches: Sequence[re.Match[str]]) -> None:
+        self._compiled = compiled
+        self._matches = matches
+        self._keys = {name for _, name in compiled.groups} - {MESSAGE}
+
+    @property
+    def keys(self) -> Set[str]:
+        return self._keys
+
+    def values(self, key: str) -> Sequence[object]:
+        values = self.named(key)
+        assert values is not None
+        return values.tolist()  # type: ignore[no-any-return]
+
+    def named(self, name: str) -> Objects | None:
+        """Return the last group with a name that has a value, if the pattern has such groups."""
+        values = None
+        for group in (group for group, own_name in self._compiled.groups if own_name == name):
+            number = self._compiled.pattern.groupindex[group]
+            texts = list(map(itemgetter(number), self._matches))
+            own = objects_of(map(_AS_MISSING.get, texts, texts), len(texts))
+            values = own if values is None else np.where(identical_to(own, MISSING), values, own)
+        return values

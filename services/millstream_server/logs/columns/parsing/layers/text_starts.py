@@ -1,0 +1,62 @@
+"""Rules out most text formats for many texts, by their first characters.
+
+Without their numbers and ids, the lines of one program begin in few ways. For example, thousands
+of access lines begin with ``00.0.0.0 - - [00/J0n/0000:00:00:00 +0000``. RE2 tests each distinct
+start against all formats at once.
+"""
+
+from functools import cache
+from itertools import chain
+from typing import Any
+
+import numpy as np
+import re2  # type: ignore[import-untyped]
+import stringzilla
+
+from millstream_server.logs.columns.buffers import listed, slice_codes
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import integers_of, lengths_of, mask_of
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import ZEROED, relaxed
+from millstream_server.logs.columns.texts import Texts
+from millstream_server.logs.line.layers import compiled_formats
+
+_START_LENGTH = 40
+_ZEROS = bytes.maketrans(ZEROED.encode(), b"0" * len(ZEROED))
+_MEMORY_BYTES = 16 << 20
+
+
+class TextStarts:
+    """The formats that each of some texts may have."""
+
+    def __init__(self, texts: Texts) -> None:
+        starts = texts.bounds[:-1]
+        ends = np.minimum(starts + _START_LENGTH, texts.bounds[1:])
+        zeroed = memoryview(stringzilla.translate(texts.codes.data, _ZEROS))
+        self._codes, distinct = slice_codes(zeroed, starts, ends)
+        results = list(map(_pattern_set().Match, listed(distinct, b"")))
+        format_count = len(compiled_formats(only_wrappers=False))
+        self._is_possible = np.zeros((len(results), format_count + 1), bool)
+        # The last pattern matches every text, so only a failure of RE2 gives no result.
+        is_known = mask_of(results)
+        self._is_possible[~is_known] = True
+        known = list(filter(None, results))
+        codes = np.flatnonzero(is_known).repeat(lengths_of(known))
+        self._is_possible[codes, integers_of(chain.from_iterable(known), len(codes))] = True
+
+    def may_have(self, format_number: int) -> Mask:
+        """Return the texts that may have a format, given its index in ``compiled_formats``."""
+        return self._is_possible[:, format_number].take(self._codes)
+
+
+@cache
+def _pattern_set() -> Any:
+    options = re2.Options()
+    options.encoding = re2.Options.Encoding.LATIN1
+    options.max_mem = _MEMORY_BYTES
+    options.log_errors = False
+    patterns = re2.Set.MatchSet(options)
+    for compiled in compiled_formats(only_wrappers=False):
+        patterns.Add(relaxed(compiled.pattern).encode())
+    patterns.Add(b"")
+    patterns.Compile()
+    return patterns

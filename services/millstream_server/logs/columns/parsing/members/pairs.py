@@ -1,0 +1,177 @@
+"""Finds the results of ``parse_pairs`` for one name in many texts.
+
+A token gives one pair, or several *pieces*. For example, ``(a=1,b=2)`` has the pieces ``a=1`` and
+``b=2)``, which give the pairs a=1 and b=2, and the whole token gives the reading a=``1,b=2)``.
+The parser reads the texts in which the name is escaped, within a quoted value, or perhaps in JSON.
+"""
+
+from collections.abc import Iterator, Sequence, Set
+from functools import cached_property
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    lengths_of,
+    objects_of,
+)
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames, PairTokens
+from millstream_server.logs.columns.parsing.members.places import Place
+from millstream_server.logs.columns.table import Integers, occurrence_numbers
+from millstream_server.logs.columns.texts import CharacterClass, Texts
+from millstream_server.logs.line.formats.pairs import (
+    OPENING_BRACKETS,
+    PAIR_SEPARATOR,
+    PUNCTUATION,
+    PUNCTUATION_MAX,
+    parse_pairs,
+    trimmed,
+)
+
+_SEPARATOR = CharacterClass(PAIR_SEPARATOR)
+_URL_SIGN = CharacterClass("[?&]")
+_JSON_START = '{"'
+# An escape may spell a name, or an equals sign.
+_UNICODE_ESCAPE = "\\u"
+
+
+class TextPairs:
+    """The pairs and the readings in some texts."""
+
+    def __init__(self, rows: Integers, texts: Sequence[str]) -> None:
+        """``rows`` has the row of each text."""
+        candidates = np.flatnonzero(containing(texts, ("=", _JSON_START)))
+        self._rows = rows[candidates]
+        self._texts = Texts(texts).take(candidates)
+        self._names = PairNames(self._texts)
+
+    @property
+    def names(self) -> Set[str]:
+        """The names that the texts spell before an equals sign."""
+        return self._names.names
+
+    def places(self, names: Sequence[str]) -> Iterator[Place]:
+        """Yield the places at which the pairs or the readings may have one of these names."""
+        if not len(self._rows):
+            return
+        unsure, parsed = self._unsure
+        yield from _parsed_places(self._rows[unsure], parsed, names)
+        spelled = {name: self._names.signs_of(name) for name in names if name in self.names}
+        if not spelled:
+            return
+        signs = np.concatenate(list(spelled.values()))
+        is_decided = np.ones(len(self._rows), bool)
+        is_decided[unsure] = False
+        others = np.unique(self._names.rows[signs[self._pieces.is_unsure[signs]]])
+        others = others[is_decided[others]]
+        yield from _parsed_places(self._rows[others], self._parsed(others), names)
+        is_decided[others] = False
+        for own in spelled.values():
+            yield from self._places_at(own[is_decided[self._names.rows[own]]])
+
+    def _places_at(self, signs: Integers) -> Iterator[Place]:
+        """Yield the values after some signs: first the pairs, and then the readings."""
+        tokens = self._tokens
+        pieces = self._pieces
+        signs = signs[pieces.is_piece[signs]]
+        is_bare = ~tokens.is_quoted[tokens.owners[signs]]
+        starts = self._names.signs[signs] + 1 + ~is_bare
+        values = objects_of(self._texts.slices(starts, pieces.ends[signs]), len(signs))
+        values[is_bare] = _trimmed(values[is_bare].tolist())
+        in_url = pieces.in_url[signs]
+        yield from self._by_occurrence(signs[~in_url], values[~in_url])
+
+        # A token is also read as it was written, if that differs from its first value.
+        is_shortened = starts + lengths_of(values.tolist()) < tokens.ends[signs]
+        has_quotes = tokens.is_single_quoted[signs] & (starts < tokens.ends[signs])
+        whole = signs[tokens.is_token[signs] & (is_shortened | has_quotes)]
+        quotes = tokens.is_single_quoted[whole]
+        written = self._texts.slices(tokens.starts[whole] - quotes, tokens.ends[whole] + quotes)
+        readings = np.append(values[in_url], objects_of(written, len(whole)))
+        owners = np.append(tokens.owners[signs[in_url]], whole)
+        order = owners.argsort(kind="stable")
+        yield from self._by_occurrence(owners[order], readings[order])
+
+    def _by_occurrence(self, signs: Integers, values: Objects) -> Iterator[Place]:
+        """Yield a place for the first value in each text, one for the second, and so on."""
+        rows = self._names.rows[signs]
+        yield from Place.by_occurrence(self._rows[rows], occurrence_numbers(rows), values)
+
+    @cached_property
+    def _tokens(self) -> PairTokens:
+        return PairTokens(self._names)
+
+    @cached_property
+    def _pieces(self) -> "_TokenPieces":
+        return _TokenPieces(self._names, self._tokens)
+
+    @cached_property
+    def _unsure(self) -> tuple[Integers, list[JsonObjects]]:
+        """The indexes of the texts that the parser must read for every name, and its results."""
+        is_unsure = containing(self._texts.items, (_JSON_START, _UNICODE_ESCAPE))
+        if "\\" in self._texts.joined:
+            # Resolving an escape can change the name of a pair within a quoted value.
+            tokens = self._tokens
+            is_escaped = tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
+            is_unsure[self._names.rows[is_escaped & tokens.containing("=")]] = True
+            is_unsure |= tokens.is_unsure_row
+        indexes = np.flatnonzero(is_unsure)
+        return indexes, self._parsed(indexes)
+
+    def _parsed(self, indexes: Integers) -> list[JsonObjects]:
+        """Return the pairs and the readings of some texts."""
+        results = map(parse_pairs, self._texts.take(indexes).items)
+        return list(map(JsonObjects, zip(*results, strict=True)))
+
+
+class _TokenPieces:
+    """Divides tokens such as ``a=1,b=2``. Each array has an element for each equals sign."""
+
+    def __init__(self, names: PairNames, tokens: PairTokens) -> None:
+        codes = names.texts.codes
+        owners = tokens.owners
+        before_names = codes[names.name_starts - 1]
+        is_inner = ~tokens.is_token & tokens.is_token[owners] & (names.signs < tokens.ends[owners])
+        follows_separator = is_inner & names.has_name & _SEPARATOR.of(before_names)
+        is_bare = tokens.is_token & ~tokens.is_quoted
+        # The first inner sign must begin a piece, and a URL stays whole.
+        is_divided = is_bare & np.append(follows_separator[1:], False) & ~tokens.containing("?")
+        is_later_piece = follows_separator & is_divided[owners]
+        self.is_piece: Mask = tokens.is_token | is_later_piece
+        #: The end of each piece's value.
+        self.ends = tokens.ends[owners]
+        pieces = np.flatnonzero(self.is_piece)
+        is_continued = is_later_piece[pieces[1:]]
+        self.ends[pieces[:-1][is_continued]] = names.name_starts[pieces[1:][is_continued]] - 1
+        has_value = tokens.starts < tokens.ends
+        self.in_url: Mask = (is_bare & has_value & _URL_SIGN.of(before_names))[owners]
+        #: The signs whose value only the parser can determine.
+        self.is_unsure: Mask = is_inner & tokens.is_quoted[owners]
+        self.is_unsure |= tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
+        self.is_unsure |= tokens.is_unsure_row[names.rows]
+
+
+def _parsed_places(
+    rows: Integers, parsed: Sequence[JsonObjects], names: Sequence[str]
+) -> Iterator[Place]:
+    for objects in parsed:
+        for _, inputs in objects.places(names):
+            yield Place(rows, inputs)
+
+
+def _trimmed(values: list[str]) -> Objects:
+    """Return ``trimmed`` for each value. Most values simply lose their final punctuation."""
+    stripped = list(map(str.rstrip, values, repeat(PUNCTUATION)))
+    results = objects_of(stripped, len(values))
+    kept = lengths_of(stripped)
+    removed = lengths_of(values) - kept
+    changed = np.flatnonzero(removed)
+    is_unusual = (kept[changed] == 0) | (removed[changed] > PUNCTUATION_MAX)
+    is_unusual |= containing(results[changed].tolist(), OPENING_BRACKETS.values())
+    unusual = changed[is_unusual].tolist()
+    results[unusual] = objects_of(map(trimmed, map(values.__getitem__, unusual)), len(unusual))
+    return results

@@ -1,0 +1,176 @@
+"""Parses many lines at once, with the same results as ``ParsedLine`` gives for each of them.
+
+``ParsedLines(lines).cells("status")`` takes three steps, none of which runs Python code for each
+line. ``layers`` recognizes the formats of the lines. This module then lists the places at which a
+line can have the field: its layers, the pairs in its text, and its headers. Finally, ``places``
+asks the parser about a few typical lines, and derives the other cells from its results.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property, partial
+from itertools import repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, cell_of
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    identical_to,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.origins import (
+    RowOrigins,
+    label_fields,
+    line_fields,
+    with_labels,
+)
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.columns.parsing.members.pairs import TextPairs
+from millstream_server.logs.columns.parsing.members.places import FieldInputs, Place
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.line.fields import FIELD_SIGNS, LineField, ParsedLine
+from millstream_server.logs.line.formats.rows import JsonFormat
+from millstream_server.logs.line.layers import JSON
+from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
+
+# Each dot in a name doubles the number of places that may hold the field.
+_DOTS_MAX = 7
+
+
+class ParsedLines:
+    """Some lines. Each step of the parsing runs on first use, and its results are kept."""
+
+    def __init__(self, raw: RawLines) -> None:
+        self.raw = raw
+        self._lines: dict[int, ParsedLine] = {}
+        self._cells: dict[str, Cells] = {}
+
+    def __len__(self) -> int:
+        return len(self.raw)
+
+    def table(self, fields: Sequence[str]) -> FieldTable:
+        """Return a column for each of these fields that can have one."""
+        names = filter(has_cells, line_fields(fields))
+        table = FieldTable(len(self), {name: self.cells(name) for name in names})
+        labels = label_fields(fields)
+        return with_labels(table, labels, self.origins.cells) if labels else table
+
+    def cells(self, name: str) -> Cells:
+        """Return ``cell_of`` for each line, for a field that ``has_cells``. The cells of a huge
+        line are irregular."""
+        if name not in self._cells:
+            self._cells[name] = self._extract(LineField(name))
+        return self._cells[name]
+
+    def line(self, row: int) -> ParsedLine:
+        """Return one line, without its topic and key."""
+        if row not in self._lines:
+            self._lines[row] = self.raw.line(row)
+        return self._lines[row]
+
+    @cached_property
+    def layers(self) -> LayerChains:
+        """The layers of each line."""
+        return LayerChains(self.raw)
+
+    @cached_property
+    def origins(self) -> RowOrigins:
+        """The labels and the metadata that the headers determine."""
+        return RowOrigins.of(self.raw.headers)
+
+    @cached_property
+    def free_texts(self) -> Objects:
+        """``ParsedLine.free_text`` of each line."""
+        texts = self.layers.texts.copy()
+        for group in filter(is_json, self.layers.depths[0] if self.layers.depths else ()):
+            texts[group.rows] = np.where(mask_of(group.inner), group.inner, "")
+        return texts
+
+    @cached_property
+    def pairs(self) -> TextPairs:
+        """``ParsedLine.pairs`` of each line."""
+        texts = self.free_texts.copy()
+        for groups in self.layers.depths[1:]:
+            for group in filter(is_json, groups):
+                # The parser overlooks an object whose brace is escaped in logfmt.
+                lines = self.layers.texts[group.rows]
+                is_seen = (lines == "") | containing(lines.tolist(), "{")
+                texts[group.rows[is_seen]] = group.inner[is_seen]
+        rows = np.flatnonzero(mask_of(texts))
+        return TextPairs(rows, texts[rows].tolist())
+
+    @cached_property
+    def _chains(self) -> Integers:
+        """A positive number for each line, which is equal for lines in the same groups."""
+        columns = []
+        for groups in self.layers.depths:
+            numbers = np.zeros(len(self), np.intp)
+            for number, group in enumerate(groups, 1):
+                numbers[group.rows] = number
+            columns.append(numbers)
+        chains, _ = group_rows(len(self), columns)
+        return chains + 1
+
+    def _extract(self, field: LineField) -> Cells:
+        inputs = FieldInputs(field, len(self))
+        chains = np.zeros(len(self), np.intp)
+        has_own_member = np.zeros(len(self), bool)
+        is_implied = np.zeros(len(self), bool)
+        for depth, groups in enumerate(self.layers.depths):
+            for group in groups:
+                for rows in map(inputs.add, _layer_places(group, field)):
+                    chains[rows] = self._chains[rows]
+                    has_own_member[rows] |= depth == 0 and group.format is JSON
+                    is_implied[rows] |= not group.spells_names
+        for place in (*self.pairs.places(field.names), *self._header_places(field)):
+            inputs.add(place)
+        # The parser skips the inner layers of such lines, unless their text may name the field.
+        may_skip = np.flatnonzero(is_implied & (has_own_member | (not field.is_in_formats)))
+        is_named = np.zeros(len(self), np.int8)
+        texts = self.free_texts[may_skip].tolist()
+        is_named[may_skip] = containing(texts, FIELD_SIGNS) & containing(texts, field.naming_texts)
+        unsure = np.flatnonzero(self.layers.is_unsure)
+        cell_at = partial(self._cell_at, field, self.raw.is_huge)
+        return inputs.cells([chains, is_named], unsure, cell_at)
+
+    def _cell_at(self, field: LineField, is_huge: Mask, row: int) -> Cell:
+        return IRREGULAR if is_huge[row] else cell_of(field, self.line(row))
+
+    def _header_places(self, field: LineField) -> Iterator[Place]:
+        headers = self.raw.headers
+        for _, sets, values in headers.distinct.named(field.header_names):
+            inputs = objects_of(repeat(MISSING), len(headers.distinct))
+            has_value = ~identical_to(values, None)
+            present = objects_of(values, len(values))[has_value]
+            decoded = map(bytes.decode, present, repeat("utf-8"), repeat("replace"))
+            inputs[sets[has_value]] = objects_of(decoded, int(has_value.sum()))
+            yield Place(np.arange(len(self)), inputs.tolist(), headers.codes)
+
+
+def has_cells(name: str) -> bool:
+    """True if the cells of a field can be extracted in bulk."""
+    return name.count(".") <= _DOTS_MAX and LineField(name).is_only_found_by_name
+
+
+def is_json(group: LayerGroup) -> bool:
+    """True if the layers are JSON objects."""
+    return group.format is JSON or isinstance(group.format, JsonFormat)
+
+
+def _layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:
+    is_level = field.name == LEVEL.name
+    names: Iterable[str] = (*field.names, *CODED_LEVELS) if is_level else field.names
+    for _, inputs in group.members.places(list(dict.fromkeys(names))):
+        yield Place(group.rows, inputs, group.indexes)
+    if not is_level:
+        return
+    if group.ranks is not None:
+        yield Place(group.rows, group.ranks.tolist())
+    for key in filter(group.members.keys.__contains__, DEFAULT_LEVEL_KEYS):
+        is_set = group.having(key) & mask_of(group.values(key))
+        yield Place(group.rows, [MISSING, key], is_set.astype(np.intp))

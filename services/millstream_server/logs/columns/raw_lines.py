@@ -1,0 +1,64 @@
+"""The values and the headers of many records."""
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import binary_array, strings_of, taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.streams import Headers
+
+# A longer value is rarely a log line, and may take seconds to parse.
+_HUGE_BYTES = 256 * 1024
+
+
+class RawLines:
+    """Records before any parsing."""
+
+    def __init__(self, values: pa.Array, headers: HeaderSets) -> None:
+        """``values`` is a binary array, which may have nulls."""
+        self.values = values
+        self.headers = headers
+        self._strings = strings_of(values)
+
+    @classmethod
+    def of(
+        cls, values: Sequence[bytes | None], headers: Sequence[Headers] | None = None
+    ) -> "RawLines":
+        """Return the columns of decoded records."""
+        sets = HeaderSets.of(headers) if headers else HeaderSets.none(len(values))
+        return cls(binary_array(values), sets)
+
+    def __len__(self) -> int:
+        return len(self.values)
+
+    @property
+    def sizes(self) -> Integers:
+        """The size of each value in bytes."""
+        return np.diff(self._strings.bounds)
+
+    @property
+    def is_huge(self) -> Mask:
+        """The lines whose parsing is left to the searches that need it."""
+        return self.sizes > _HUGE_BYTES
+
+    def starting_with(self, byte: bytes) -> Mask:
+        """Return the rows whose value has this first byte."""
+        bounds, data, _ = self._strings
+        found: Mask = self.sizes > 0
+        found[found] = np.frombuffer(data, np.uint8)[bounds[:-1][found]] == ord(byte)
+        return found
+
+    def take(self, rows: Integers) -> "RawLines":
+        """Return a copy of some rows."""
+        return RawLines(taken(self.values, rows), self.headers.take(rows))
+
+    def line(self, row: int) -> ParsedLine:
+        """Return one line, without its topic and key."""
+        bounds, data, _ = self._strings
+        value = data[bounds[row] : bounds[row + 1]].tobytes()
+        return ParsedLine("", None, value, self.headers.at(row))

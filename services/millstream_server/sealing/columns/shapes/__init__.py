@@ -1,1 +1,0 @@
-"""Finds the lines for which the parser must give the same result."""

@@ -1,0 +1,106 @@
+"""Each part of the bulk parser agrees with its counterpart for one line."""
+
+import re
+from random import Random
+
+import numpy as np
+import pytest
+
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
+from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.columns.parsing.members.pairs import TextPairs
+from millstream_server.logs.columns.texts import Texts, matching
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.formats.pairs import parse_pairs
+from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.line.layers import compiled_formats
+from millstream_server.logs.line.streams import PushedStream
+from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, check_extraction
+
+_PAIR_PARTS = (
+    *("a=", "a=", "b=", "level=", "msg=", "é=", "用=", "户=", "=", " ", " ", " ", "1", "x", "warn"),
+    *('"', '"', "'", ",", ";", "&", "?", "(", ")", "[", "}", ".", ":", "\\", '\\"', "\\n", "\n"),
+    *("\u3000", "用", "error", '{"a":2}', "\\u0061"),
+)
+
+
+def check_pairs(texts, name):
+    """The cell of a line that serves as an example would hide its wrong values."""
+    found = [[] for _ in texts]
+    for place in TextPairs(np.arange(len(texts)), texts).places([name]):
+        for row, value in zip(place.rows, place.inputs, strict=True):
+            found[row] += [] if value is MISSING else [value]
+    for text, values in zip(texts, found, strict=True):
+        expected = [
+            value for part in parse_pairs(text) for value, _ in LineField(name).locate_in(part)
+        ]
+        assert values == expected or any(type(value) is object for value in values), text
+
+
+def changed_samples(random, count):
+    for text in random.choices(SAMPLE_TEXTS, k=count):
+        at = random.randrange(len(text))
+        new = random.choice(
+            ("", " ", "1", "a", "Z", ":", "[", "\n", "é", "用", "\x0b", text[at] * 20)
+        )
+        yield text[:at] + new + random.choice((text[at:], text[at + 1 :], text[at + 1 :], ""))
+
+
+def test_a_relaxed_pattern_finds_every_text_of_its_format():
+    texts = Texts([*SAMPLE_TEXTS, *changed_samples(Random(1), 8000)])
+    starts = TextStarts(texts)
+    for number, (pattern, row, _) in enumerate(compiled_formats(only_wrappers=False)):
+        found = matching(texts.array, relaxed(pattern)) & starts.may_have(number)
+        missed = [text for text, is_found in zip(texts.items, found, strict=True) if not is_found]
+        assert not list(filter(pattern.match, missed)), row.name
+        assert len(missed) > len(texts) / 2, row.name
+
+
+def test_every_format_can_be_relaxed():
+    assert all(row.pattern.isascii() for row in TEXT_FORMATS)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "possible", "impossible"),
+    [
+        (r"(a)?(?(1)b|c)", ["ab", "c"], ["ac", "b"]),
+        (r"(?=ab)(?<!x)", ["abc"], ["ac"]),
+        (r"(?i:a){12,14}\Z", ["aA" * 6], ["a" * 9, "a" * 12 + "b"]),
+        (r"(a|b)\1c", ["aac"], ["xac"]),
+    ],
+)
+def test_a_relaxed_pattern_still_rejects_texts(pattern, possible, impossible):
+    found = matching(Texts(possible + impossible).array, relaxed(re.compile(pattern, re.ASCII)))
+    assert found.tolist() == [True] * len(possible) + [False] * len(impossible)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_the_cells_of_random_pairs_equal_the_results_of_the_parser(seed):
+    random = Random(seed)
+    for _ in range(10):
+        parts = random.sample(_PAIR_PARTS, random.choice((8, 14, len(_PAIR_PARTS))))
+        starts = random.choices(("", "msg=x ", "a="), k=150)
+        texts = [start + "".join(random.choices(parts, k=random.randrange(12))) for start in starts]
+        check_pairs(texts, "a")
+        check_extraction(["a", "level", "用"], Records([text.encode() for text in texts]))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_header_sets_give_each_row_its_exact_headers(seed):
+    random = Random(seed)
+    names = ("a", "b", "ab", "", "__stream__", "__stream__")
+    values = (None, b"", b"1", b",", b"1,0,0", b"1,0,", b",7", b"1,0,07", b",250000", b",1234567")
+    rows = [
+        tuple((random.choice(names), random.choice(values)) for _ in range(random.randrange(3)))
+        for _ in range(500)
+    ]
+    sets = HeaderSets.of(rows)
+    assert [sets.at(row) for row in range(len(rows))] == rows
+
+
+def test_the_lines_of_a_pushed_stream_share_one_header_set():
+    stream = PushedStream({"app": "shop"})
+    assert len(HeaderSets.of([stream.headers(nanos) for nanos in (0, 7, 999_999)]).distinct) == 1
