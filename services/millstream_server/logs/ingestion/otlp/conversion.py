@@ -1,7 +1,14 @@
-"""Converts encoded log records to lines, on the event loop or in a worker. Does no I/O."""
+"""Converts encoded log records to lines, on the event loop or in a worker. Does no I/O.
+
+Protobuf records are decoded to columns, and their lines are written from these. Records in JSON,
+and the records of a scope that needs a repair, are decoded one by one. The records of a small
+export are also written one by one.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import accumulate, chain, compress, count, repeat
+from operator import floordiv, lt
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
@@ -10,18 +17,22 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import records_in
+from millstream_server.logs.ingestion.otlp.line_columns import lines_of, times_or_observed_ns
+from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
 from millstream_server.logs.ingestion.otlp.log_records import (
     PlainRecord,
-    ResourceFields,
-    ScopeFields,
-    lines_of,
+    RecordColumns,
+    columns_of,
     plain_record,
 )
-from millstream_server.logs.ingestion.otlp.protobuf_records import plain_records
+from millstream_server.logs.ingestion.otlp.protobuf_records import record_columns, structure_bytes
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 
+# For fewer records, setting up columns costs more than it saves.
+_COLUMN_RECORDS_MIN = 16
 # A current time in seconds, milliseconds or microseconds is smaller, and would fall in early 1970.
 _TIME_NS_MIN = 10**16
+_NS_PER_MS = 10**6
 _UNIT_WARNING = (
     "a record has a time in 1970, so it is stored with the time at which it was observed or "
     "received: timeUnixNano and observedTimeUnixNano must be in nanoseconds"
@@ -29,13 +40,12 @@ _UNIT_WARNING = (
 
 
 class ScopeRecords(Struct):
-    """Consecutive records of one scope, and the arguments of ``lines_of`` that they share."""
+    """Consecutive records of one scope."""
 
-    origin: ResourceFields
-    scope_fields: ScopeFields
-    line_bytes_max: int
-    #: A result of ``ExportLayout.scope_logs``.
+    scope: LineScope
+    #: A `ScopeLogs` with ``count`` records.
     encoded: bytes
+    count: int
 
 
 class ConvertedRecords(Struct):
@@ -51,39 +61,106 @@ class ConvertedRecords(Struct):
     unknown_field: str = ""
 
 
-def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
+def convert(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
     """Convert records, and count those that are invalid."""
     result = ConvertedRecords()
-    json_messages = JsonMessages() if are_json else None
-    for scope in scopes:
-        lines: list[bytes] = []
-        timestamps_ms: list[int | None] = []
-        records = list(_records(scope.encoded, json_messages, result))
-        for line, time_ns, observed_ns in lines_of(
-            scope.origin, scope.scope_fields, scope.line_bytes_max, records
-        ):
-            lines.append(line)
-            if time_ns >= _TIME_NS_MIN:
-                timestamps_ms.append(time_ns // 1_000_000)
-                continue
-            if time_ns:
-                # No search of recent lines would find the line, and retention would delete it.
-                result.warnings.add(_UNIT_WARNING)
-            timestamps_ms.append(observed_ns // 1_000_000 if observed_ns >= _TIME_NS_MIN else None)
-        result.scopes.append((lines, timestamps_ms))
-    result.unknown_field = json_messages.warning if json_messages else ""
+    if are_json:
+        messages = JsonMessages()
+        _add_one_by_one(piece, partial(_of_json, messages), result)
+        result.unknown_field = messages.warning
+    elif sum(records.count for records in piece) < _COLUMN_RECORDS_MIN:
+        _add_one_by_one(piece, _of_protobuf, result)
+    elif not _add_in_bulk(piece, result):
+        # A record that needs a repair slows down only its own scope.
+        for records in piece:
+            if records.count < _COLUMN_RECORDS_MIN or not _add_in_bulk([records], result):
+                _add_one_by_one([records], _of_protobuf, result)
     return result
 
 
-def _records(
-    scope_logs: bytes, json_messages: JsonMessages | None, result: ConvertedRecords
-) -> Iterator[PlainRecord]:
-    if json_messages is not None:
-        return _each_valid(scope_logs, partial(_of_json, json_messages), result)
+def convert_if_cheap(
+    piece: Sequence[ScopeRecords], structure_bytes_max: int
+) -> ConvertedRecords | None:
+    """Convert Protobuf records, unless any needs a repair, or they have more than
+    ``structure_bytes_max`` bytes apart from the text of their bodies."""
     try:
-        return plain_records(scope_logs)
+        if structure_bytes(_joined(piece)) > structure_bytes_max:
+            return None
     except DecodeError:
-        return _each_valid(scope_logs, _of_protobuf, result)
+        return None
+    result = ConvertedRecords()
+    return result if _add_in_bulk(piece, result) else None
+
+
+def _joined(piece: Sequence[ScopeRecords]) -> bytes:
+    """Return one `ScopeLogs` with all records."""
+    return b"".join([records.encoded for records in piece])
+
+
+def _add_in_bulk(piece: Sequence[ScopeRecords], result: ConvertedRecords) -> bool:
+    """Add the lines of Protobuf records. Returns False, and adds nothing, if any is invalid."""
+    try:
+        columns = record_columns(_joined(piece))
+    except DecodeError:
+        return False
+    _add_columns(piece, columns, [records.count for records in piece], result)
+    return True
+
+
+def _add_one_by_one(
+    piece: Sequence[ScopeRecords],
+    read: Callable[[bytes, ConvertedRecords], PlainRecord],
+    result: ConvertedRecords,
+) -> None:
+    valid = [list(_each_valid(records.encoded, read, result)) for records in piece]
+    counts = list(map(len, valid))
+    if sum(counts) >= _COLUMN_RECORDS_MIN:
+        _add_columns(piece, columns_of(list(chain.from_iterable(valid))), counts, result)
+        return
+    for records, decoded in zip(piece, valid, strict=True):
+        lines = [line_of(record, records.scope) for record in decoded]
+        timestamps_ms = [
+            _timestamp_ms(scalars.time_unix_nano, scalars.observed_time_unix_nano, result)
+            for scalars, _, _ in decoded
+        ]
+        result.scopes.append((lines, timestamps_ms))
+
+
+def _add_columns(
+    piece: Sequence[ScopeRecords],
+    columns: RecordColumns,
+    counts: list[int],
+    result: ConvertedRecords,
+) -> None:
+    lines = lines_of(columns, [records.scope for records in piece], counts)
+    timestamps_ms = _timestamps_ms(columns, result)
+    begin = 0
+    for end in accumulate(counts):
+        result.scopes.append((lines[begin:end], timestamps_ms[begin:end]))
+        begin = end
+
+
+def _timestamps_ms(columns: RecordColumns, result: ConvertedRecords) -> list[int | None]:
+    times_ns = times_or_observed_ns(columns)
+    if not any(times_ns):
+        return [None] * len(columns.bodies)
+    timestamps_ms: list[int | None] = list(map(floordiv, times_ns, repeat(_NS_PER_MS)))
+    if min(times_ns) >= _TIME_NS_MIN:
+        return timestamps_ms
+    all_observed_ns = columns.observed_time_unix_nano or [0] * len(times_ns)
+    for index in compress(count(), map(lt, times_ns, repeat(_TIME_NS_MIN))):
+        timestamps_ms[index] = _timestamp_ms(times_ns[index], all_observed_ns[index], result)
+    return timestamps_ms
+
+
+def _timestamp_ms(time_ns: int, observed_ns: int, result: ConvertedRecords) -> int | None:
+    time_ns = time_ns or observed_ns
+    if time_ns >= _TIME_NS_MIN:
+        return time_ns // _NS_PER_MS
+    if time_ns:
+        # No search of recent lines would find the line, and retention would delete it.
+        result.warnings.add(_UNIT_WARNING)
+    return observed_ns // _NS_PER_MS if observed_ns >= _TIME_NS_MIN else None
 
 
 def _each_valid(

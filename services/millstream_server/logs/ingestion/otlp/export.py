@@ -7,7 +7,7 @@ which duplicates the records that were already stored.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 
@@ -20,14 +20,20 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
-from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
-from millstream_server.logs.ingestion.otlp.layout import ExportLayout, ExportScope
-from millstream_server.logs.ingestion.otlp.log_records import (
+from millstream_server.logs.ingestion.otlp.conversion import (
+    ConvertedRecords,
+    ScopeRecords,
+    convert,
+    convert_if_cheap,
+)
+from millstream_server.logs.ingestion.otlp.core_fields import (
     ResourceFields,
     fields_of,
     headers_and_origin,
 )
+from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
+from millstream_server.logs.ingestion.otlp.layout import ExportLayout, RecordRun, divided
+from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
@@ -40,14 +46,17 @@ from millstream_server.logs.ingestion.writer import (
 )
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.protobuf_fields import fields
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
 # Records are converted in pieces whose lines have about this size. A piece takes some tens of
 # milliseconds, so a large export neither fills the memory nor keeps a worker from other senders.
 _PIECE_BYTES = 512 * 1024
-# Converting this much takes about a millisecond, which is too little to be worth a worker's time.
+# Converting this much costs the event loop about as much as passing it to a worker.
 _ON_LOOP_PIECE_BYTES_MAX = 32 * 1024
+# The limit for Protobuf records, if the text of their bodies makes up the difference.
+_ON_LOOP_TEXT_PIECE_BYTES_MAX = 128 * 1024
 # What a line adds to the size of its record, apart from the fields of its resource and scope.
 _LINE_BYTES = 100
 # A larger resource or scope is converted on a thread.
@@ -103,26 +112,16 @@ class _RunningExport(Struct):
 
     async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
-        layout = ExportLayout()
+        layout = ExportLayout(self._request)
         writer = self._writer
         try:
-            for _ in layout.scan(memoryview(self._request)):
+            for _ in layout.scan():
                 if time_is_up():
                     await yield_time_slice()
         except ValueError as error:
             message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
             raise ServiceError(Reason.INVALID_REQUEST, message) from None
-        resource = None
-        for scope in layout.scopes():
-            if resource is not None and time_is_up():
-                await yield_time_slice()
-            if scope.resource is not resource:
-                resource = scope.resource
-                target, origin = await self._target(resource)
-            if isinstance(target, ServiceError):
-                await self._reject(len(scope.records), target)
-            else:
-                await self._add_scope(target, origin, layout, scope)
+        await self._add_runs(layout.runs())
         await self._write_piece()
         await writer.finish()
         response = otlp.ExportLogsServiceResponse()
@@ -135,38 +134,49 @@ class _RunningExport(Struct):
             response.partial_success.error_message = "; ".join(filter(None, messages))
         return response
 
+    async def _add_runs(self, runs: Iterable[RecordRun]) -> None:
+        resource = scope = None
+        for run in runs:
+            if resource is not None and time_is_up():
+                await yield_time_slice()
+            if run.resource is not resource:
+                resource = run.resource
+                target, origin = await self._target(resource)
+            if isinstance(target, ServiceError):
+                await self._reject(run.count, target)
+                continue
+            if run.scope is not scope:
+                scope = run.scope
+                scope_fields = await self._shared(InstrumentationScope, scope, fields_of)
+            if isinstance(scope_fields, ServiceError):
+                await self._reject(run.count, scope_fields)
+                continue
+            await self._add_run(run, target, LineScope(origin, scope_fields, target.line_bytes_max))
+
     async def _target(
         self, resource: memoryview
     ) -> tuple[LineTarget | ServiceError, ResourceFields]:
         """Return a resource's target or the error that rejects its records, and its core fields."""
-        try:
-            source, origin = await self._shared(Resource, resource, self._to_source)
-        except ServiceError as error:
-            return without_tracebacks(error), ResourceFields()
+        converted = await self._shared(Resource, resource, self._to_source)
+        if isinstance(converted, ServiceError):
+            return converted, ResourceFields()
+        source, origin = converted
         return await self._writer.target(source), origin
 
-    async def _add_scope(
-        self, target: LineTarget, origin: ResourceFields, layout: ExportLayout, scope: ExportScope
-    ) -> None:
-        try:
-            shared = await self._shared(InstrumentationScope, scope.encoded, fields_of)
-        except ServiceError as error:
-            await self._reject(len(scope.records), error)
-            return
-        line_bytes = _LINE_BYTES + len(origin.text) + len(shared.logger) + len(shared.details)
-        rest = scope.records
-        while rest:
-            records = layout.first_records(rest, _PIECE_BYTES - self._piece_bytes, line_bytes)
-            rest = rest[len(records) :]
-            size = layout.span_bytes(records[0], records[-1])
-            if size > MESSAGE_BYTES_MAX:  # Only a single record can be larger than a piece.
-                await self._reject(1, _too_large(LogRecord, size))
-                continue
-            encoded = layout.scope_logs(self._request, records)
-            self._piece.append(ScopeRecords(origin, shared, target.line_bytes_max, encoded))
+    async def _add_run(self, run: RecordRun, target: LineTarget, scope: LineScope) -> None:
+        if len(run.encoded) > MESSAGE_BYTES_MAX:
+            [(_, begin, end)] = fields(run.encoded)  # Only a single record can be this large.
+            if end - begin > MESSAGE_BYTES_MAX:
+                await self._reject(1, _too_large(LogRecord, end - begin))
+                return
+        shared_bytes = len(scope.origin.text) + len(scope.fields.logger) + len(scope.fields.details)
+        line_bytes = _LINE_BYTES + shared_bytes
+        records_max = max(1, _PIECE_BYTES // line_bytes)
+        for part in [run] if run.count <= records_max else divided(run, records_max):
+            self._piece.append(ScopeRecords(scope, bytes(part.encoded), part.count))
             self._targets.append(target)
-            self._piece_bytes += size + len(records) * line_bytes
-            if rest or self._piece_bytes >= _PIECE_BYTES:
+            self._piece_bytes += len(part.encoded) + part.count * line_bytes
+            if self._piece_bytes >= _PIECE_BYTES:
                 await self._write_piece()
 
     async def _reject(self, count: int, error: ServiceError) -> None:
@@ -175,13 +185,11 @@ class _RunningExport(Struct):
         self._writer.reject(count, error)
 
     async def _write_piece(self) -> None:
+        if not self._piece:
+            return
         writer = self._writer
         targets = self._targets
-        are_json = isinstance(self._request, WithJsonRecords)
-        if self._piece_bytes <= _ON_LOOP_PIECE_BYTES_MAX:
-            converted = convert(self._piece, are_json)
-        else:
-            converted = await convert_in_worker(writer.submit_to_worker, self._piece, are_json)
+        converted = await self._convert_piece()
         self._piece = []
         self._targets = []
         self._piece_bytes = 0
@@ -194,20 +202,33 @@ class _RunningExport(Struct):
         for target, (lines, timestamps_ms) in zip(targets, converted.scopes, strict=True):
             await writer.add_all(target, lines, timestamps_ms)
 
+    async def _convert_piece(self) -> ConvertedRecords:
+        are_json = isinstance(self._request, WithJsonRecords)
+        if self._piece_bytes <= _ON_LOOP_PIECE_BYTES_MAX:
+            return convert(self._piece, are_json)
+        if self._piece_bytes <= _ON_LOOP_TEXT_PIECE_BYTES_MAX and not are_json:
+            converted = convert_if_cheap(self._piece, _ON_LOOP_PIECE_BYTES_MAX)
+            if converted is not None:
+                return converted
+        return await convert_in_worker(self._writer.submit_to_worker, self._piece, are_json)
+
     async def _shared(
         self, message_type: type[_Message], data: memoryview, read: Callable[[_Message], _Result]
-    ) -> _Result:
-        """Decode a resource or a scope, and pass it to ``read``. The result is cached for other
-        exports, so the caller must not change it. Raises ServiceError."""
+    ) -> _Result | ServiceError:
+        """Decode a resource or a scope and pass it to ``read``, or return the error that rejects
+        its records. The result is cached for other exports, so the caller must not change it."""
+        if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
+            return _too_large(message_type, len(data))
         result: _Result
-        if len(data) <= _CACHED_BYTES_MAX:
-            result, pruned = _cached(message_type, bytes(data), read)
-        elif len(data) <= _ON_LOOP_BYTES_MAX:
-            result, pruned = _converted(message_type, bytes(data), read)
-        elif len(data) <= MESSAGE_BYTES_MAX:
-            result, pruned = await asyncio.to_thread(_converted, message_type, data, read)
-        else:  # the parser would hold the GIL for too long
-            raise _too_large(message_type, len(data))
+        try:
+            if len(data) <= _CACHED_BYTES_MAX:
+                result, pruned = _cached(message_type, bytes(data), read)
+            elif len(data) <= _ON_LOOP_BYTES_MAX:
+                result, pruned = _converted(message_type, bytes(data), read)
+            else:
+                result, pruned = await asyncio.to_thread(_converted, message_type, data, read)
+        except ServiceError as error:
+            return without_tracebacks(error)
         if pruned:
             self._warnings.add(PRUNED_WARNING)
         return result

@@ -6,6 +6,7 @@ and the response counts them in the partial success.
 """
 
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
@@ -28,6 +29,11 @@ class WithJsonRecords(bytes):
     """A serialised request in which each log record is JSON text."""
 
     __slots__ = ()
+
+
+@cache
+def _fields_by_name(descriptor: Any) -> dict[str, Any]:
+    return {name: field for field in descriptor.fields for name in (field.name, field.json_name)}
 
 
 class JsonExport:
@@ -78,9 +84,7 @@ class JsonExport:
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
         """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its records."""
-        fields = {
-            name: field for field in descriptor.fields for name in (field.name, field.json_name)
-        }
+        fields = _fields_by_name(descriptor)
         out = bytearray()
         count = 0
         valid = True
@@ -108,6 +112,7 @@ class JsonExport:
 
     def _add_members(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
         count = 0
+        are_records = field.name == _NESTING[-1]
         for _ in cursor.elements():
             if self._is_abandoned():
                 raise ServiceError(Reason.UNAVAILABLE, "the sender has disconnected")
@@ -118,7 +123,7 @@ class JsonExport:
                     f"an export in JSON may have at most {EXPORT_RECORDS_MAX} records, scopes and "
                     "resources: send smaller batches",
                 )
-            if field.name != _NESTING[-1]:
+            if not are_records:
                 member, records = self._group(cursor, field.message_type)
                 out += delimited(field.number, member)
                 count += records

@@ -8,20 +8,24 @@ An export nests three levels::
         ScopeLogs     scope "shop.payments", records 0 and 1
         ScopeLogs     scope "shop.stock", record 2
 
-Protobuf's parser would hold the GIL for the whole request. The scan reads only tags and lengths,
-and notes where each record begins and ends. For this example, it finds two scopes, with the records
-``range(0, 2)`` and ``range(2, 3)``. The caller can then convert any run of records on its own.
+Protobuf's parser would hold the GIL for the whole request. The scan reads only the tags and lengths
+of the outer two levels, and notes *runs*: consecutive records of one scope that can be converted on
+their own. A usual `ScopeLogs` is one run, whose records the parser counts without decoding them.
+This example therefore has two runs. A `ScopeLogs` that is large or has unusual fields is read one
+field at a time, and divided into several runs.
 """
 
 from array import array
-from bisect import bisect_right
 from collections.abc import Generator, Iterator
 from itertools import cycle
+from typing import Any
 
+from google.protobuf.message import DecodeError
 from msgspec import Struct
 
-from millstream.record.wire import encode_varint
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
+from millstream_server.logs.ingestion.otlp.values import as_list
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 # Collectors send large batches, and drop a batch that is rejected.
@@ -29,6 +33,11 @@ EXPORT_BYTES_MAX = 64 * 1024 * 1024
 EXPORT_RECORDS_MAX = 4_000_000
 # Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 1_000_000_000
+# The limits of a run. Only a run with a single record can be larger.
+_RUN_BYTES_MAX = 1024 * 1024
+_RUN_RECORDS_MAX = 8192
+# Reading the few fields of a smaller `ScopeLogs` is cheaper than setting up the parser.
+_PARSED_BYTES_MIN = 2 * 1024
 # The tags of the fields in the request, in a `ResourceLogs` and in a `ScopeLogs`.
 _RESOURCE_LOGS = delimited_tag(1)
 _RESOURCE = delimited_tag(1)
@@ -37,39 +46,45 @@ _SCOPE = delimited_tag(1)
 _LOG_RECORD = delimited_tag(2)
 # The scan cycles through these flags, and so yields after every 128 fields (about 0.1 ms).
 _STEP = (False,) * 127 + (True,)
+# It also yields after each `ScopeLogs` that is larger than this.
+_STEP_BYTES = 4 * 1024
 
 
-class ExportScope(Struct, gc=False):
-    """A `ScopeLogs` that has records."""
+class RecordRun(Struct, gc=False):
+    """Consecutive records of one scope."""
 
-    # The encoded resource. All scopes of one `ResourceLogs` have the same object.
+    # The encoded resource and scope. All runs of one `ResourceLogs` have the same ``resource``
+    # object, and all runs of one `ScopeLogs` have the same ``scope`` object.
     resource: memoryview
+    scope: memoryview
+    # A `ScopeLogs` with ``count`` records. Its other fields must be ignored.
     encoded: memoryview
-    # The indexes of its records in ``ExportLayout.begins`` and ``ExportLayout.ends``.
-    records: range
+    count: int
 
 
 class ExportLayout:
     """The parts of one export. They are kept in arrays, because there may be millions of them."""
 
-    __slots__ = ("_resource_ends", "_resources", "_scope_ends", "_scopes", "begins", "ends")
-
-    def __init__(self) -> None:
-        #: Where each log record begins and ends in the request.
-        self.begins = array("I")
-        self.ends = array("I")
+    def __init__(self, request: bytes) -> None:
+        self._request = memoryview(request)
+        self._record_count = 0
+        # Where each run begins and ends in the request, and the number of its records.
+        self._run_begins = array("I")
+        self._run_ends = array("I")
+        self._run_counts = array("I")
         # The encoded resources and scopes that have records, one after another. They are copied,
         # because Protobuf merges a message that is sent in several parts.
         self._resources = bytearray()
         self._scopes = bytearray()
         # Two numbers per resource or scope: its end position in the buffer above, and the index
-        # after its last record.
+        # after its last run.
         self._resource_ends = array("I")
         self._scope_ends = array("I")
 
-    def scan(self, request: memoryview) -> Iterator[None]:
+    def scan(self) -> Iterator[None]:
         """Fill the layout, and yield after each short step. Raises ValueError if the request is
         malformed, and ServiceError if it is too large."""
+        request = self._request
         step_ends = cycle(_STEP)
         resources = self._resources
         repeated_bytes = 0
@@ -79,17 +94,17 @@ class ExportLayout:
             if tag != _RESOURCE_LOGS:
                 continue
             start = len(resources)
-            first = len(self.begins)
+            first = self._record_count
             for inner_tag, at, stop in fields(request, begin, end):
                 if next(step_ends):
                     yield
                 if inner_tag == _RESOURCE:
                     resources += request[at:stop]
                 elif inner_tag == _SCOPE_LOGS:
-                    repeated_bytes += yield from self._scan_scope(request, at, stop, step_ends)
-            count = len(self.begins) - first
+                    repeated_bytes += yield from self._scan_scope(at, stop, step_ends)
+            count = self._record_count - first
             if count:
-                self._resource_ends.extend((len(resources), len(self.begins)))
+                self._resource_ends.extend((len(resources), len(self._run_ends)))
                 repeated_bytes += count * (len(resources) - start)
             else:  # a resource without records must not create a topic
                 del resources[start:]
@@ -97,76 +112,106 @@ class ExportLayout:
                 raise _too_large()
 
     def _scan_scope(
-        self, request: memoryview, at: int, size: int, step_ends: Iterator[bool]
+        self, begin: int, end: int, step_ends: Iterator[bool]
     ) -> Generator[None, None, int]:
         """Scan a `ScopeLogs`, and return the bytes of its scope, counted once per record."""
         scopes = self._scopes
-        begins = self.begins
-        ends = self.ends
         start = len(scopes)
-        first = len(begins)
-        for tag, begin, end in fields(request, at, size):
-            if next(step_ends):
-                yield
-            if tag == _SCOPE:
-                scopes += request[begin:end]
-            elif tag == _LOG_RECORD:
-                begins.append(begin)
-                ends.append(end)
-        if len(begins) > EXPORT_RECORDS_MAX:
+        first = self._record_count
+        outline = _usual_outline(self._request[begin:end])
+        if outline is None:
+            yield from self._scan_fields(begin, end, step_ends)
+        else:
+            scopes += b"".join(as_list(outline.scope))
+            self._add_run(begin, end, len(outline.log_records))
+        if end - begin > _STEP_BYTES:
+            yield
+        if self._record_count > EXPORT_RECORDS_MAX:
             raise _too_large()
-        count = len(begins) - first
+        count = self._record_count - first
         if count:
-            self._scope_ends.extend((len(scopes), len(begins)))
+            self._scope_ends.extend((len(scopes), len(self._run_ends)))
         else:
             del scopes[start:]
         return count * (len(scopes) - start)
 
-    def scopes(self) -> Iterator[ExportScope]:
-        """Yield the scopes that ``scan`` found, in their order."""
+    def _scan_fields(self, begin: int, end: int, step_ends: Iterator[bool]) -> Iterator[None]:
+        """Scan a `ScopeLogs` one field at a time."""
+        run_begin = run_end = field_begin = begin
+        count = 0
+        for tag, value_begin, field_end in fields(self._request, begin, end):
+            if next(step_ends):
+                yield
+            if tag == _SCOPE:
+                self._scopes += self._request[value_begin:field_end]
+            elif tag == _LOG_RECORD:
+                if count == _RUN_RECORDS_MAX or field_end - run_begin > _RUN_BYTES_MAX:
+                    self._add_run(run_begin, run_end, count)
+                    run_begin = field_begin
+                    count = 0
+                run_end = field_end
+                count += 1
+            field_begin = field_end
+        self._add_run(run_begin, run_end, count)
+
+    def _add_run(self, begin: int, end: int, count: int) -> None:
+        if count:
+            self._run_begins.append(begin)
+            self._run_ends.append(end)
+            self._run_counts.append(count)
+            self._record_count += count
+
+    def runs(self) -> Iterator[RecordRun]:
+        """Yield the runs that ``scan`` found, in their order."""
         resources = memoryview(self._resources)
         scopes = memoryview(self._scopes)
         resource_ends = iter(self._resource_ends)
         scope_ends = iter(self._scope_ends)
-        resource_at = scope_at = first = 0
-        for resource_end in resource_ends:
-            resource = resources[resource_at:resource_end]
-            resource_stop = next(resource_ends)
-            while first < resource_stop:
-                scope_end = next(scope_ends)
-                stop = next(scope_ends)
-                yield ExportScope(resource, scopes[scope_at:scope_end], range(first, stop))
-                scope_at = scope_end
-                first = stop
-            resource_at = resource_end
-
-    def span_bytes(self, first: int, last: int) -> int:
-        """Return the distance from the start of one record to the end of another."""
-        return self.ends[last] - self.begins[first]
-
-    def first_records(self, records: range, bytes_max: int, bytes_per_record: int) -> range:
-        """Return the first of a scope's records that fit ``bytes_max``, but at least one. Each
-        takes ``bytes_per_record`` more than its own size."""
-
-        def size_up_to(last: int) -> int:
-            return self.span_bytes(records[0], last) + (last + 1 - records[0]) * bytes_per_record
-
-        if size_up_to(records[-1]) <= bytes_max:
-            return records
-        return records[: bisect_right(records, bytes_max, lo=1, key=size_up_to)]
-
-    def scope_logs(self, request: bytes, records: range) -> bytes:
-        """Return an encoded `ScopeLogs` that has these records of one scope."""
-        first = records[0]
-        tag_and_length = b"%c%s" % (_LOG_RECORD, encode_varint(self.span_bytes(first, first)))
-        return tag_and_length + memoryview(request)[self.begins[first] : self.ends[records[-1]]]
+        resource_at = scope_at = resource_stop = scope_stop = 0
+        runs = zip(self._run_begins, self._run_ends, self._run_counts, strict=True)
+        for index, (begin, end, count) in enumerate(runs):
+            if index == resource_stop:
+                resource = resources[resource_at : next(resource_ends)]
+                resource_at += len(resource)
+                resource_stop = next(resource_ends)
+            if index == scope_stop:
+                scope = scopes[scope_at : next(scope_ends)]
+                scope_at += len(scope)
+                scope_stop = next(scope_ends)
+            yield RecordRun(resource, scope, self._request[begin:end], count)
 
 
-def records_in(scope_logs: bytes) -> list[bytes]:
-    """Return the encoded records in a result of ``ExportLayout.scope_logs``."""
-    return [
-        scope_logs[at:end] for tag, at, end in fields(memoryview(scope_logs)) if tag == _LOG_RECORD
-    ]
+def _usual_outline(scope_logs: memoryview) -> Any:
+    """Parse a `ScopeLogs` as a ``ScopeOutline``. Returns None if it is tiny or too large for a run,
+    or if the parser and ``fields`` might disagree about it, as they do about groups."""
+    if not _PARSED_BYTES_MIN <= len(scope_logs) <= _RUN_BYTES_MAX:
+        return None
+    try:
+        outline = ScopeOutline.FromString(scope_logs)
+    except DecodeError:
+        return None
+    if len(outline.log_records) > _RUN_RECORDS_MAX or len(outline.scope) > 1:
+        return None
+    outline.DiscardUnknownFields()
+    return outline if outline.ByteSize() == len(scope_logs) else None
+
+
+def records_in(scope_logs: bytes | memoryview) -> list[bytes]:
+    """Return the encoded records of a run."""
+    data = memoryview(scope_logs)
+    outline = _usual_outline(data)
+    if outline is not None:
+        return as_list(outline.log_records)
+    return [bytes(data[at:end]) for tag, at, end in fields(data) if tag == _LOG_RECORD]
+
+
+def divided(run: RecordRun, records_max: int) -> Iterator[RecordRun]:
+    """Divide a run into runs of at most ``records_max`` records."""
+    records = records_in(run.encoded)
+    for first in range(0, len(records), records_max):
+        part = records[first : first + records_max]
+        encoded = ScopeOutline(log_records=part).SerializeToString()
+        yield RecordRun(run.resource, run.scope, memoryview(encoded), len(part))
 
 
 def _too_large() -> ServiceError:

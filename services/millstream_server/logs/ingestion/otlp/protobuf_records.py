@@ -1,46 +1,55 @@
-"""Decodes the log records of a scope from Protobuf. Does no I/O.
+"""Decodes log records from Protobuf to columns, with loops that run in C. Does no I/O.
 
-Reading attributes is the most expensive part, and most of them, such as a logger's name or a status
-code, occur in many records. Each distinct attribute is therefore decoded only once.
+Reading a field from Python costs more than parsing it, so a field that no record has is not read.
+Attributes are the most expensive field, and most of them, such as a file's name or a status code,
+occur in many records. Each distinct attribute, and each distinct list of them, is decoded once.
 """
 
-from collections.abc import Iterator
+from itertools import chain, count, repeat
+from operator import attrgetter
 from typing import Any
 
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-from opentelemetry.proto.common.v1 import common_pb2
-from opentelemetry.proto.logs.v1 import logs_pb2
-from opentelemetry.proto.resource.v1 import resource_pb2
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
-from millstream_server.logs.ingestion.otlp.log_records import PlainRecord, bodies_of, items_of
+from millstream_server.logs.ingestion.otlp.log_records import RecordColumns, scalar_columns
+from millstream_server.logs.ingestion.otlp.message_views import (
+    MergedRecords,
+    ShallowRecord,
+    ShallowRecords,
+)
+from millstream_server.logs.ingestion.otlp.values import as_list, plain_items, plain_values
 
-
-def _raw_types(*names: str) -> list[Any]:
-    """Return variants of OTLP's messages in which a record's attributes stay encoded."""
-    pool = descriptor_pool.DescriptorPool()
-    for module in (common_pb2, resource_pb2):
-        pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
-    file = descriptor_pb2.FileDescriptorProto.FromString(logs_pb2.DESCRIPTOR.serialized_pb)
-    [record] = (message for message in file.message_type if message.name == "LogRecord")
-    [attributes] = (field for field in record.field if field.name == "attributes")
-    attributes.ClearField("type_name")
-    attributes.type = attributes.TYPE_BYTES
-    pool.Add(file)
-    return [
-        message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{file.package}.{name}"))
-        for name in names
-    ]
+_body_of = attrgetter("body")
+_attributes_of = attrgetter("attributes")
 
 
-_RawScopeLogs, _RawRecord = _raw_types("ScopeLogs", "LogRecord")
+def record_columns(scope_logs: bytes) -> RecordColumns:
+    """Decode the records of an encoded `ScopeLogs`. Raises DecodeError if any is invalid."""
+    records = as_list(ShallowRecords.FromString(scope_logs).log_records)
+    merged = MergedRecords.FromString(scope_logs).log_records
+    present = {field.name for field, _ in merged.ListFields()}
+    return RecordColumns(
+        bodies=plain_values(list(map(_body_of, records))),
+        attributes=_attributes(records) if "attributes" in present else [],
+        **scalar_columns(records, present),
+    )
 
 
-def plain_records(scope_logs: bytes) -> Iterator[PlainRecord]:
-    """Decode an encoded `ScopeLogs`. Raises DecodeError at once if any record is invalid."""
-    records = _RawScopeLogs.FromString(scope_logs).log_records[:]
-    encoded = [record.attributes[:] for record in records]
-    distinct = list(set().union(*encoded))
-    decoded = logs_pb2.LogRecord.FromString(_RawRecord(attributes=distinct).SerializeToString())
-    item_of = dict(zip(distinct, items_of(decoded.attributes), strict=True)).__getitem__
-    attributes = [dict(map(item_of, pairs)) for pairs in encoded]
-    return zip(records, bodies_of(records), attributes, strict=True)
+def structure_bytes(scope_logs: bytes) -> int:
+    """Return the size of an encoded `ScopeLogs` without the bodies that are strings, which cost
+    little per byte. Raises DecodeError."""
+    strings = as_list(MergedRecords.FromString(scope_logs).log_records.body.string_value)
+    return len(scope_logs) - sum(map(len, strings))
+
+
+def _attributes(records: list[Any]) -> list[dict[str, object]]:
+    encoded_lists = map(tuple, map(as_list, map(_attributes_of, records)))
+    # Each distinct list is known by the index of the first record that has it.
+    first_indexes: dict[tuple[bytes, ...], int] = {}
+    indexes = list(map(first_indexes.setdefault, encoded_lists, count()))
+    distinct = list(dict.fromkeys(chain.from_iterable(first_indexes)))
+    decoded = LogRecord.FromString(ShallowRecord(attributes=distinct).SerializeToString())
+    items = dict(zip(distinct, plain_items(as_list(decoded.attributes)), strict=True))
+    item_lists = map(map, repeat(items.__getitem__), first_indexes)
+    objects = dict(zip(first_indexes.values(), map(dict, item_lists), strict=True))
+    return list(map(objects.__getitem__, indexes))

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from msgspec import msgpack
 
 from millstream_server.logs.ingestion.otlp.conversion import ConvertedRecords, ScopeRecords, convert
-from millstream_server.logs.ingestion.otlp.log_records import Double
+from millstream_server.logs.ingestion.otlp.values import Double
 from millstream_server.runtime.system.worker_process import serve
 
 # The only extension type is ``Double``.
@@ -21,9 +21,10 @@ async def convert_in_worker(
     return _RESULTS.decode(await submit(_encode_task((scopes, are_json))))
 
 
-def _run_task(task: bytes) -> bytes:
+def run_task(task: bytes) -> bytes:
+    """Return the worker's result for a task of ``convert_in_worker``."""
     return msgpack.encode(convert(*_TASKS.decode(task)))
 
 
 if __name__ == "__main__":
-    serve(_run_task)
+    serve(run_task)

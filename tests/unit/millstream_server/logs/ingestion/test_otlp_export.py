@@ -18,13 +18,9 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.log_records import (
-    ResourceFields,
-    ScopeFields,
-    lines_of,
-    plain_record,
-)
-from millstream_server.logs.ingestion.otlp.protobuf_records import plain_records
+from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
+from millstream_server.logs.ingestion.otlp.lines import LineScope
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
@@ -280,9 +276,9 @@ async def test_a_worker_writes_the_same_line_as_the_event_loop(broker):
     await broker.lead(TOPIC)
     rate = KeyValue(key="rate", value=AnyValue(double_value=1e-5))
     scope = InstrumentationScope(attributes=[rate]).SerializeToString()
-    for count in (1, 500):
+    for count in (1, 2_000):
         await export(broker, logs(*[line("sampled")] * count, scope=scope))
-    [value] = {record.value for record in await stored(broker, 501)}
+    [value] = {record.value for record in await stored(broker, 2_001)}
     assert b'"rate": 1e-05' in value
 
 
@@ -298,16 +294,16 @@ def conversion_workers():
 async def test_only_large_exports_need_a_worker_and_its_death_can_be_retried(broker):
     await broker.lead(TOPIC)
     others = set(conversion_workers())
-    await export(broker, logs(line("small")))
+    await export(broker, logs(*[line("small")] * 500))
     assert set(conversion_workers()) <= others
-    large = logs(*[line("large")] * 500)
+    large = logs(*[line("large")] * 2_000)
     await export(broker, large)
     [worker] = set(conversion_workers()) - others
     assert os.getpriority(os.PRIO_PROCESS, worker) == os.nice(0)
     os.kill(worker, signal.SIGKILL)
     assert (await failure(broker, large))[0] == "UNAVAILABLE"
     await export(broker, large)
-    assert await messages(broker, 1_001) == ["small"] + ["large"] * 1_000
+    assert await messages(broker, 4_500) == ["small"] * 500 + ["large"] * 4_000
     await broker.stop()
     assert set(conversion_workers()) <= others
 
@@ -349,6 +345,13 @@ def test_random_bytes_are_decoded_or_raise_value_error(data):
     assert LogRecord.FromString(record.SerializeToString()).ByteSize() == record.ByteSize()
 
 
+def lines_of(records, bytes_max):
+    scope = LineScope(ResourceFields(), ScopeFields(b"", b""), bytes_max)
+    encoded = ScopeLogs(log_records=records).SerializeToString()
+    [(lines, _)] = convert([ScopeRecords(scope, encoded, len(records))], are_json=False).scopes
+    return lines
+
+
 @given(st.floats(allow_nan=False, allow_infinity=False), st.text(), st.sampled_from([0, 1000]))
 @example(1e16, "", 0)
 @example(1e-05, "\x00\x7f\u2028é", 1000)
@@ -356,21 +359,18 @@ def test_a_line_has_the_same_text_as_from_the_json_module(number, key, bytes_max
     value = AnyValue(double_value=number)
     record = LogRecord(body=value, attributes=[KeyValue(key=key, value=value)])
     expected = json.dumps({"message": number, "attributes": {key: number}}, ensure_ascii=False)
-    [(line, _, _)] = lines_of(
-        ResourceFields(), ScopeFields("", ""), bytes_max, [plain_record(record)]
-    )
-    assert line == expected.encode()
+    for count in (1, 20):
+        assert lines_of([record] * count, bytes_max) == [expected.encode()] * count
 
 
 @pytest.mark.parametrize("text", ["plain", "}, {", '"}, {"', "\x00\x7f\u2028é\\"])
 def test_records_that_share_attributes_keep_their_own_values_and_order(text: str) -> None:
     lists = [[], [("a", text), ("b", "1")], [], [("b", "1"), ("a", text), ("b", "2")], [(text, "")]]
+    lists *= 4
     scope = ScopeLogs()
     for pairs in lists:
         attributes = [KeyValue(key=key, value=AnyValue(string_value=value)) for key, value in pairs]
         scope.log_records.add(body=AnyValue(string_value=text), attributes=attributes)
-    records = list(plain_records(scope.SerializeToString()))
-    lines = lines_of(ResourceFields(), ScopeFields("", ""), 1_000, records)
-    for (line, _, _), pairs in zip(lines, lists, strict=True):
+    for line, pairs in zip(lines_of(scope.log_records, 1_000), lists, strict=True):
         fields = {"message": text, "attributes": dict(pairs)} if pairs else {"message": text}
         assert line == json.dumps(fields, ensure_ascii=False).encode()

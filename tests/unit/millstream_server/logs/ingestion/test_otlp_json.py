@@ -16,17 +16,14 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp import json_export
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
 from millstream_server.logs.ingestion.otlp.export import LogExports
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import ExportLayout
-from millstream_server.logs.ingestion.otlp.log_records import (
-    ResourceFields,
-    ScopeFields,
-    lines_of,
-    plain_record,
-)
+from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
+from millstream_server.logs.ingestion.otlp.log_records import plain_record
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.runtime.rpc.callers import Caller
@@ -35,6 +32,7 @@ from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 pytestmark = pytest.mark.slow
 
 GOOD = b'{"body": {"stringValue": "good"}}'
+SCOPE = LineScope(ResourceFields(), ScopeFields(b"", b""), 10**6)
 TEXT = st.text('a"\\[]{},é😀\n', max_size=8)
 
 
@@ -77,14 +75,11 @@ def body(*records: bytes, scope: bytes = b"{}") -> bytes:
 
 def contents_of(request: bytes, are_json: bool) -> list[Any]:
     """Return the encoded resource, the encoded scope and the converted records of each scope."""
-    layout, contents = ExportLayout(), []
-    list(layout.scan(memoryview(request)))
-    for scope in layout.scopes():
-        records = layout.scope_logs(request, scope.records)
-        converted = convert(
-            [ScopeRecords(ResourceFields(), ScopeFields("", ""), 10**6, records)], are_json
-        )
-        contents.append((bytes(scope.resource), bytes(scope.encoded), converted))
+    layout, contents = ExportLayout(request), []
+    list(layout.scan())
+    for run in layout.runs():
+        converted = convert([ScopeRecords(SCOPE, bytes(run.encoded), run.count)], are_json)
+        contents.append((bytes(run.resource), bytes(run.scope), converted))
     return contents
 
 
@@ -152,8 +147,8 @@ def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
     for text, record in usual.items():
         messages = JsonMessages()
         full = plain_record(LogRecord.FromString(messages.encode(LogRecord.DESCRIPTOR, text)))
-        line, expected = lines_of(ResourceFields(), ScopeFields("", ""), 0, [record, full])
-        assert (line, messages.warning) == (expected, "")
+        assert (line_of(record, SCOPE), messages.warning) == (line_of(full, SCOPE), "")
+        assert record[0].time_unix_nano == full[0].time_unix_nano
 
 
 def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:

@@ -9,7 +9,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
-from millstream_server.logs.ingestion.otlp.layout import ExportLayout
+from millstream_server.logs.ingestion.otlp.layout import ExportLayout, divided, records_in
 
 
 def field(number, value):
@@ -27,6 +27,16 @@ def group(random, shared_type, new_member):
     return b"".join(parts)
 
 
+def runs_of(request):
+    layout = ExportLayout(request)
+    list(layout.scan())
+    return list(layout.runs())
+
+
+def export_of(scope_logs):
+    return field(1, field(2, scope_logs))
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_every_record_is_found_with_its_resource_and_its_scope(seed):
     random = Random(seed)
@@ -38,15 +48,13 @@ def test_every_record_is_found_with_its_resource_and_its_scope(seed):
         return group(random, InstrumentationScope, record)
 
     data = b"".join(field(1, group(random, Resource, scope)) for _ in range(50))
-    layout = ExportLayout()
-    list(layout.scan(memoryview(data)))
     assert [
         (
-            Resource.FromString(bytes(one.resource)),
-            InstrumentationScope.FromString(bytes(one.encoded)),
-            [LogRecord.FromString(data[layout.begins[i] : layout.ends[i]]) for i in one.records],
+            Resource.FromString(bytes(run.resource)),
+            InstrumentationScope.FromString(bytes(run.scope)),
+            [LogRecord.FromString(record) for record in records_in(run.encoded)],
         )
-        for one in layout.scopes()
+        for run in runs_of(data)
     ] == [
         (outer.resource, inner.scope, list(inner.log_records))
         for outer in otlp.ExportLogsServiceRequest.FromString(data).resource_logs
@@ -60,4 +68,24 @@ def test_the_scan_pauses_among_many_fields_at_every_depth(depth):
     data = field(9, b"") * 10_000
     for number in (2, 1)[2 - depth :]:
         data = field(number, data)
-    assert len(list(ExportLayout().scan(memoryview(data)))) > 50
+    assert len(list(ExportLayout(data).scan())) > 50
+
+
+@pytest.mark.parametrize(("count", "size"), [(20_000, 0), (30, 100_000), (2, 2_000_000)])
+def test_a_large_scope_is_divided_into_runs_that_keep_every_record(count, size):
+    records = [b"%d" % number + bytes(size) for number in range(count)]
+    runs = runs_of(export_of(b"".join(field(2, one) for one in records) + field(1, b"scope")))
+    assert len(runs) > 1
+    for parts in (runs, [part for run in runs for part in divided(run, 7)]):
+        found = [records_in(part.encoded) for part in parts]
+        assert [record for part in found for record in part] == records
+        assert [(part.count, part.scope) for part in parts] == [(len(x), b"scope") for x in found]
+
+
+@pytest.mark.parametrize("count", [1, 1_000])
+def test_a_scope_of_any_size_may_have_padded_lengths_but_no_group(count):
+    records = field(2, b"record") * count
+    [run] = runs_of(export_of(records + b"\x12\x81" + b"\x80" * 7 + b"\x00!"))
+    assert (run.count, records_in(run.encoded)) == (count + 1, [b"record"] * count + [b"!"])
+    with pytest.raises(ValueError, match="wire type 3"):
+        runs_of(export_of(records + b"\x4b\x4c"))

@@ -1,0 +1,88 @@
+"""Writes one OpenTelemetry log record as a line of JSON. Does no I/O.
+
+A record with the severity text ``ERROR``, the body ``no stock`` and one attribute, from service
+``cart``, becomes::
+
+    {"level": "ERROR", "message": "no stock", "service": "cart", "attributes": {"item": "tea"}}
+
+``line_columns`` writes the same lines for many records at once. It has a fixed cost that the few
+records of a small export would not repay.
+"""
+
+from binascii import hexlify
+from datetime import UTC, datetime
+from functools import lru_cache
+
+from msgspec import Struct
+
+from millstream_server.logs.ingestion.otlp.core_fields import (
+    DERIVED_FROM,
+    ResourceFields,
+    ScopeFields,
+    derived_fields,
+    json_text,
+    severity_fields,
+)
+from millstream_server.logs.ingestion.otlp.log_records import PlainRecord
+
+# The templates of the fields. A time is filled with its text up to the second, and its nanoseconds.
+TIME = b'"time": "%b.%09dZ", '
+MESSAGE = b'"message": '
+ATTRIBUTES = b', "attributes": %b'
+EVENT_NAME = b', "event_name": %b'
+TRACE_ID = b', "trace_id": "%b"'
+SPAN_ID = b', "span_id": "%b"'
+TRACE_FLAGS = b', "trace_flags": %d'
+OBSERVED_TIME = b', "observed_time": "%b.%09dZ"'
+DROPPED_COUNT = b', "dropped_attributes_count": %d'
+
+NS_PER_SECOND = 10**9
+
+
+class LineScope(Struct):
+    """What the lines of consecutive records share."""
+
+    origin: ResourceFields
+    fields: ScopeFields
+    #: A line that would be larger omits the core fields that only repeat attributes.
+    line_bytes_max: int
+
+
+def line_of(plain: PlainRecord, scope: LineScope) -> bytes:
+    """Return the line of a record."""
+    record, body, attributes = plain
+    observed_ns = record.observed_time_unix_nano
+    time = _time(TIME, record.time_unix_nano or observed_ns)
+    severity = severity_fields(record.severity_text, record.severity_number)
+    before = [b"{", time, severity.level, scope.fields.logger, MESSAGE, json_text(body)]
+    core = scope.origin.text
+    if not DERIVED_FROM.isdisjoint(attributes):
+        core = derived_fields(scope.origin, attributes)
+    dropped_count = record.dropped_attributes_count
+    after = [
+        ATTRIBUTES % json_text(attributes) if attributes else b"",
+        severity.original,
+        EVENT_NAME % json_text(record.event_name) if record.event_name else b"",
+        # An id of only zeros is invalid, and means that the record is part of no trace.
+        TRACE_ID % hexlify(record.trace_id) if any(record.trace_id) else b"",
+        SPAN_ID % hexlify(record.span_id) if any(record.span_id) else b"",
+        TRACE_FLAGS % record.flags if record.flags else b"",
+        _time(OBSERVED_TIME, observed_ns),
+        DROPPED_COUNT % dropped_count if dropped_count else b"",
+        scope.fields.details,
+        b"}",
+    ]
+    line = b"".join([*before, core, *after])
+    return line if len(line) <= scope.line_bytes_max else b"".join(before + after)
+
+
+def _time(template: bytes, time_ns: int) -> bytes:
+    if not time_ns:
+        return b""
+    seconds, nanoseconds = divmod(time_ns, NS_PER_SECOND)
+    return template % (_second(seconds), nanoseconds)
+
+
+@lru_cache(maxsize=256)  # the records of one export usually cover only a few seconds
+def _second(seconds: int) -> bytes:
+    return json_text(datetime.fromtimestamp(seconds, UTC)).strip(b'"Z')
