@@ -16,6 +16,7 @@ from typing import Generic, NamedTuple, TypeVar
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.sealing.format.cached import Range, require
 from millstream_server.sealing.format.manifest import (
     CHUNK,
@@ -31,7 +32,7 @@ from millstream_server.sealing.format.manifest import (
 from millstream_server.sealing.parquet.footer import group_entries
 from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
 from millstream_server.sealing.parquet.thrift import Struct
-from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.rows.schema import HEADERS, Rows
 
 T = TypeVar("T")
 _MIB = 1024 * 1024
@@ -154,6 +155,13 @@ class SealedFile:
             footer.source.chunks = {}
         stored = {name: _whole(table[name]) for name in needed}
         return {name: from_stored(name, stored) for name in names}
+
+    def read_header_sets(self, groups: Sequence[int]) -> HeaderSets:
+        """Return the headers of one or more row groups, whose rows are concatenated. ``require``
+        and ``chunk_ranges`` know them by the name ``HEADERS``."""
+        if not any(self.groups[group].has_headers for group in groups):
+            return HeaderSets.none(sum(self.groups[group].row_count for group in groups))
+        return HeaderSets.from_arrow(self.read_groups(groups, [HEADERS])[HEADERS])
 
     def require(self, groups: Sequence[int], names: Collection[str]) -> None:
         """Raise one NotCachedError for all that ``read_groups`` would miss in an archived file."""
