@@ -55,3 +55,17 @@ def test_a_sender_that_exceeds_its_quota_is_asked_to_retry(secured):
     quota = {"entity": pb.QuotaEntity(user="slow"), "set": {"producer_byte_rate": 0.001}}
     secured.admin.security.AlterQuotas(pb.AlterQuotasRequest(**quota))
     assert [push_as(secured, token)[0] for _ in range(2)] == [204, 429]
+
+
+def test_a_push_is_forwarded_to_the_leader_and_charged_once(tmp_path):
+    with secured_cluster(tmp_path, brokers=2) as secured:
+        token = secured.token("far", ("WRITE", "topic:logs"))
+        # The brokers have the ids 2 and 3.
+        leads = secured.create_topic("logs").partitions[0].leader_id - 2
+        leader, other = secured.addresses[leads], secured.addresses[1 - leads]
+        for broker in range(2):  # each responds once it has the change
+            rate = {"producer_byte_rate": 0.001 * (1 + broker)}
+            request = pb.AlterQuotasRequest(entity=pb.QuotaEntity(user="far"), set=rate)
+            secured.client(secured.admin_token, broker).security.AlterQuotas(request)
+        headers = {"Authorization": f"Bearer {token}"}
+        assert [push(address, BODY, headers) for address in (other, leader)] == [(204, "")] * 2

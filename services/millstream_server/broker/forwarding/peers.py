@@ -1,5 +1,7 @@
 """Calls to the other brokers, for forwarding and for replication."""
 
+import grpc
+
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -23,6 +25,10 @@ class Peers:
     def stub(self, image: Image, node_id: int) -> "pb_grpc.BrokerServiceAsyncStub":
         """Stub of a broker. Raises ServiceError LEADER_NOT_AVAILABLE if it is not registered."""
         return pb_grpc.BrokerServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def channel(self, image: Image, node_id: int) -> grpc.aio.Channel:
+        """Channel to a broker, for calls with raw messages. Raises as ``stub`` does."""
+        return self._channels.to(node_id, _address(image, node_id))
 
     def replication_stub(
         self, image: Image, node_id: int

@@ -4,22 +4,22 @@ Records for a partition that another broker leads are forwarded to that broker, 
 """
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from random import Random
-from typing import cast
+from typing import TypeVar, cast
 from zlib import crc32
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1.record_pb2 import Header
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.batch_building import batches_of_lines, batches_of_records
+from millstream_server.broker.produce.batch_forwarding import forward_batches
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.resources.config import BrokerConfig
 from millstream_server.broker.state.appends import Append
@@ -33,6 +33,8 @@ from millstream_server.runtime.transport.client_tasks import results_of
 # The options with which log lines are appended.
 _DEFAULT_OPTIONS = pb.PublishRequest()
 _ACKS = frozenset(pb.Acks.values())
+
+_Result = TypeVar("_Result")
 
 
 def key_of(record: pb.PublishRecord) -> bytes | None:
@@ -93,32 +95,22 @@ class PublishHandler:
     async def publish_lines(
         self, name: str, partition: int, lines: PartitionLines, caller: Caller
     ) -> None:
-        """Like ``publish``, for lines that are within the topic's size limit. A leader that is
-        ready builds the batches directly from the columns."""
-        topic = self._routing.image.topic(name)
-        size = lines.size_bytes
+        """Like ``publish``, for lines that are within the topic's size limit. This broker builds
+        the batches, even if another broker is the leader."""
+        self._appender.check_open()
         times = _completed(lines.timestamps_ms, self._clock.wall_ms())
-        is_valid = (
-            size <= self._config.request_bytes_max
-            and len(times) <= self._config.publish_records_max
-            and 0 <= min(times) <= max(times) <= TIMESTAMP_MS_MAX
-        )
+        if min(times) < 0 or max(times) > TIMESTAMP_MS_MAX:
+            raise _timestamp_out_of_range()
+        topic = await self.writable_topic(name, caller)
+        batches = batches_of_lines(lines, times)
+        size = sum(map(len, batches))
+        self._check_size(size)
+        self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
-            if is_valid and topic and self._routing.remote_leader(topic, partition, False) is None:
-                self._appender.budget.take(size, self._config.throttle_retry_ms)
-                try:
-                    batches = batches_of_lines(lines, times)
-                    _, done = self._submit(
-                        topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True
-                    )
-                    await done
-                    return
-                finally:
-                    self._appender.budget.give_back(size)
-        except ServiceError as error:
-            if not not_ready(error):
-                raise
-        await self.publish(_request_of(name, partition, lines), caller)
+            send = partial(self._send_batches, partition, batches, caller)
+            await self._once_leader_is_ready(topic, send)
+        finally:
+            self._appender.budget.give_back(size)
 
     async def writable_topic(self, name: str, caller: Caller) -> TopicState:
         """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
@@ -145,13 +137,16 @@ class PublishHandler:
             )
         return topic
 
-    def _check(self, request: pb.PublishRequest, size: int) -> None:
+    def _check_size(self, size: int) -> None:
         if size > self._config.request_bytes_max:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
                 f"the request has {size} bytes, at most {self._config.request_bytes_max} are "
                 "accepted",
             )
+
+    def _check(self, request: pb.PublishRequest, size: int) -> None:
+        self._check_size(size)
         if len(request.records) > self._config.publish_records_max:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
@@ -176,7 +171,7 @@ class PublishHandler:
             )
         for record in request.records[:]:  # A list is much faster to iterate over.
             if not 0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX:
-                raise ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
+                raise _timestamp_out_of_range()
 
     def _partition(self, request: pb.PublishRequest, topic: TopicState) -> dict[int, list[int]]:
         """Group the indexes of the records by partition, keeping their order."""
@@ -199,21 +194,48 @@ class PublishHandler:
         request: pb.PublishRequest,
         caller: Caller,
     ) -> pb.PublishResponse:
-        """Publish to one partition. Wait a limited time if its leader is still being elected or is
-        opening its log."""
+        """Publish to one partition."""
+
+        async def send(current: TopicState) -> pb.PublishResponse:
+            leader = self._routing.remote_leader(current, number, request.forwarded)
+            if leader is None:
+                return await self._append(current, number, records, request)
+            return await self._forward(leader, current, number, records, request, caller)
+
+        return await self._once_leader_is_ready(topic, send, may_wait=not request.forwarded)
+
+    async def _once_leader_is_ready(
+        self,
+        topic: TopicState,
+        send: Callable[[TopicState], Awaitable[_Result]],
+        *,
+        may_wait: bool = True,
+    ) -> _Result:
+        """Call ``send`` with the topic's newest state. Retry for a limited time if the leader is
+        still being elected or is opening its log."""
         end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms
         while True:
             try:
                 topic = self._routing.image.topics.get(topic.topic_id, topic)
-                leader = self._routing.remote_leader(topic, number, request.forwarded)
-                if leader is None:
-                    return await self._append(topic, number, records, request)
-                return await self._forward(leader, topic, number, records, request, caller)
+                return await send(topic)
             except ServiceError as error:
                 late = self._clock.monotonic_ms() > end_ms
-                if request.forwarded or late or not not_ready(error):
+                if not may_wait or late or not not_ready(error):
                     raise
             await asyncio.sleep(READY_POLL_S)
+
+    async def _send_batches(
+        self, number: int, batches: list[bytes], caller: Caller, topic: TopicState
+    ) -> None:
+        leader = self._routing.remote_leader(topic, number, forwarded=False)
+        if leader is None:
+            _, done = self._submit(topic, number, batches, _DEFAULT_OPTIONS, are_valid=True)
+            await done
+            return
+        channel = self._peers.channel(self._routing.image, leader)
+        timeout_s = self._config.forward_timeout_ms / 1000
+        call = forward_batches(channel, topic.topic_id, number, batches, caller, timeout_s)
+        await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _forward(
         self,
@@ -301,20 +323,8 @@ def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None)
         future.set_result(None)
 
 
-def _request_of(topic: str, partition: int, lines: PartitionLines) -> pb.PublishRequest:
-    request = pb.PublishRequest(topic=topic, partition=partition)
-    add = request.records.add
-    shared = None
-    template = b""
-    for value, time, key, headers in zip(
-        lines.values, lines.timestamps_ms, lines.keys, lines.headers.by_line(), strict=True
-    ):
-        if (key, headers) != shared:
-            shared = key, headers
-            listed = [Header(name=name, value=content) for name, content in headers.decoded()]
-            template = pb.PublishRecord(key=key, headers=listed).SerializeToString()  # type: ignore[arg-type]
-        add(value=value, timestamp_ms=time).MergeFromString(template)
-    return request
+def _timestamp_out_of_range() -> ServiceError:
+    return ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
 
 
 def _columns(

@@ -103,17 +103,6 @@ class LineHeaders(Struct, gc=False):
         self.value_sizes += later.value_sizes
         self.null_flags += later.null_flags
 
-    def by_line(self) -> Iterable[EncodedHeaders]:
-        """Return the headers of each line."""
-        return map(
-            EncodedHeaders,
-            self.names,
-            self.name_sizes,
-            self.values,
-            self.value_sizes,
-            self.null_flags,
-        )
-
     def sizes(self) -> Iterable[int]:
         """Return the ``size_bytes`` of each line."""
         return map(add, map(len, self.names), map(len, self.values))

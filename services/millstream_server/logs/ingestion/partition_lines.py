@@ -17,8 +17,6 @@ class PartitionLines(Struct):
     timestamps_ms: list[int | None] = []
     keys: list[bytes | None] = []
     headers: LineHeaders = field(default_factory=LineHeaders)
-    #: An upper bound of their size in a `Publish`.
-    size_bytes: int = 0
 
     def __getitem__(self, part: slice) -> "PartitionLines":
         return PartitionLines(
@@ -26,7 +24,6 @@ class PartitionLines(Struct):
             self.timestamps_ms[part],
             self.keys[part],
             self.headers[part],
-            self.size_bytes,
         )
 
     def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:

@@ -53,9 +53,9 @@ _PERMANENT_FOR_A_RECORD = frozenset(
 # Records are published in portions of at most this size.
 _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
-# The most that tags, lengths and the timestamp add to a record and to a header in a `Publish`.
-_RECORD_FRAMING_BYTES = 26
-_HEADER_FRAMING_BYTES = 15
+# The most that the columns of numbers add to a record and to a header in a batch.
+_RECORD_FRAMING_BYTES = 20
+_HEADER_FRAMING_BYTES = 12
 
 
 def _unavailable(error: ServiceError) -> ServiceError:
@@ -275,7 +275,6 @@ class LineWriter:
         lines.timestamps_ms += timestamps_ms
         lines.keys += [source.key] * count
         lines.headers.extend(headers)
-        lines.size_bytes += size
         self._portion_records += count
         self._portion_bytes += size
 
