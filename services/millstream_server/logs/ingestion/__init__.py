@@ -7,7 +7,7 @@ opens one ``LineWriter``. For example, a push of Loki passes through these modul
     loki/http_endpoint  translates the HTTP request to a call of `PushStreams`
     (table of calls)    authenticates the caller, and applies its ACLs and quotas
     loki/decoding       decompresses and parses the body
-    loki/storing        gives each line its headers
+    loki/storing        gives the lines their headers, a whole stream at a time
     writer              publishes the lines to the leaders of their partitions
 
 ``node.log_receivers`` has the table of the protocols on the gRPC ports. Syslog has its own ports.

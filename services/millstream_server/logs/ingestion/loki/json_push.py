@@ -90,7 +90,7 @@ def _entries(push: LokiPush, cursor: JsonCursor) -> EntryColumns:
         if len(run) > RUN_BYTES_MAX:
             _add_entry(push, run, columns)
             continue
-        array = b"[%b]" % run
+        array = b"[" + run + b"]"
         usual = _usual_entries(array)
         if usual is not None:
             push.count_parts(len(usual) + sum(map(len, usual.metadata)))

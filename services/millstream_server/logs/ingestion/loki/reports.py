@@ -33,9 +33,11 @@ class PushReports:
     def note_result(self, peer: str, result: PushStreamsResponse) -> None:
         """Count the lines of a completed push, and log those that were rejected."""
         self._stored.inc(result.stored)
+        if not result.rejected:
+            return
         self._rejected.inc(result.rejected)
         reason = result.first_error
-        if result.rejected and self._limiter.admits(reason):
+        if self._limiter.admits(reason):
             _log.warning("Loki lines rejected", peer=peer, lines=result.rejected, reason=reason)
 
     def note_failure(self, peer: str, http_status: int, reason: str) -> None:

@@ -88,17 +88,21 @@ async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
 
 def _steps(stream: PushStream) -> Iterator[EntryColumns]:
     columns = stream.columns
+    total = len(columns.lines)
     lines_max = min(_STEP_PARTS, 1 + _STEP_LABEL_BYTES // stream.labels.headers.size_bytes)
     at = 0
-    while at < len(columns.lines):
-        pairs_max = max(map(len, columns.metadata[at : at + lines_max]))
-        count = min(lines_max, _STEP_PARTS // (1 + pairs_max))
-        yield columns[at : at + count]
+    while at < total:
+        metadata = columns.metadata[at : at + lines_max]
+        count = lines_max
+        if any(metadata):
+            count = min(count, _STEP_PARTS // (1 + max(map(len, metadata))))
+        yield columns if count >= total and not at else columns[at : at + count]
         at += count
 
 
 def _fit(columns: EntryColumns, headers: LineHeaders, record_bytes_max: int) -> bool:
-    return max(map(add, map(len, columns.lines), headers.sizes())) <= record_bytes_max
+    largest_bytes: int = max(map(add, map(len, columns.lines), headers.sizes()))
+    return largest_bytes <= record_bytes_max
 
 
 async def _write_each(

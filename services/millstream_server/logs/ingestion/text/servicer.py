@@ -23,6 +23,9 @@ from millstream_server.runtime.web.converter import ThreadedConverter
 
 # The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
 _SLICE_BYTES = 2 * 1024
+# Each call of the writer has a fixed cost, so entries wait until one of these limits is reached.
+_GROUP_ENTRIES = 256
+_GROUP_SLICES = 32
 # A larger or compressed body, and a JSON array, is checked on a thread.
 _ON_LOOP_BYTES_MAX = 256 * 1024
 # If the headers leave less space than this in a record, long entries are rejected instead of split.
@@ -79,22 +82,20 @@ class _RunningUpload:
     async def run(self, text: bytearray, zone: tzinfo, now_ms: int) -> WriteLinesResponse:
         """Store the entries. Raises ServiceError."""
         writer = self._writer
-        count = 0
-        headers: Headers = ()
-        target = await self._target(headers)
+        target = await self._target(())
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
         reader = EntryReader(zone, entry_bytes_max)
-        for entries in _entries_by_slice(reader, text, now_ms):
+        count = 0
+        waiting: list[TextEntry] = []
+        for number, entries in enumerate(_entries_by_slice(reader, text, now_ms), 1):
             count += len(entries)
-            for own_headers, group in groupby(entries, attrgetter("headers")):
-                if own_headers != headers:
-                    headers = own_headers
-                    target = await self._target(headers)
-                run = list(group)
-                times = [entry.timestamp_ms for entry in run]
-                await writer.add_all(target, [entry.value for entry in run], times)
+            waiting += entries
+            if len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0:
+                await self._add(waiting)
+                waiting = []
             if time_is_up():
                 await yield_time_slice()
+        await self._add(waiting)
         await writer.finish()
         return WriteLinesResponse(
             stored=count - writer.rejected,
@@ -102,6 +103,11 @@ class _RunningUpload:
             first_error=writer.first_error.message if writer.first_error else "",
             splits=reader.splits,
         )
+
+    async def _add(self, entries: list[TextEntry]) -> None:
+        for own_headers, run in groupby(entries, attrgetter("headers")):
+            values, timestamps_ms, _ = zip(*run, strict=True)
+            await self._writer.add_all(await self._target(own_headers), values, timestamps_ms)
 
     async def _target(self, own_headers: Headers) -> LineTarget:
         source = LineSource.of(self._topic, self._key, {**dict(own_headers), **self._headers})
