@@ -25,6 +25,7 @@ from millstream_server.storage.batches.kafka_records import Fields
 if TYPE_CHECKING:
     from millstream_server.search.scan.column_block import ColumnBlock
     from millstream_server.search.scan.probes import Probes
+    from millstream_server.search.scan.selected_rows import SelectedRows
 
 
 class Collector(ABC):
@@ -67,7 +68,26 @@ class LineCollector(Collector):
         #: The filter that the scan applies. A collector may replace it with a cheaper equivalent.
         self.term = term
 
-    @abstractmethod
+    def add_rows(self, rows: "SelectedRows") -> int:
+        """Take rows that match, and return their number. A collector that is full or out of time
+        may take only ``rows.nearest(count)``, but at least one row."""
+        for index in rows.one_by_one():
+            self.add_row(rows, index)
+            if self.is_full or rows.context.is_late():
+                return rows.count_through(index)
+        return len(rows)
+
+    def add_row(self, rows: "SelectedRows", index: int) -> None:
+        """Pass one row to ``add``."""
+        self.add(
+            rows.sort_ms.item(index),
+            rows.times_ms.item(index),
+            rows.offsets.item(index),
+            rows.epochs.item(index),
+            rows.record(index),
+            rows.line(index) if self.needs_lines or self.term is not None else None,
+        )
+
     def add(
         self,
         sort_ms: int,
@@ -78,6 +98,7 @@ class LineCollector(Collector):
         line: ParsedLine | None,
     ) -> None:
         """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
+        raise NotImplementedError
 
 
 class BulkCollector(LineCollector):

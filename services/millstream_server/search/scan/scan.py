@@ -220,6 +220,8 @@ class _LineScan:
         excludes = self._prefilter.excludes
         examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
         trusts_columns = block.is_decided and not collector.returns_hits
+        if type(collector).add_rows is not LineCollector.add_rows:
+            return self._add_as_rows(block)
         if trusts_columns and not probes.pending and isinstance(collector, BulkCollector):
             return self._add_in_bulk(block, collector)
         for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
@@ -243,6 +245,33 @@ class _LineScan:
             if collector.is_full or (examined >= examined_min and self._is_late()):
                 return offset if self._backwards else offset + 1
         return None
+
+    def _add_as_rows(self, block: Block) -> int | None:
+        """Like ``_scan_block``, for a collector that takes columns."""
+        from millstream_server.search.scan.candidate_block import CandidateBlock
+        from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+
+        collector = self._collector
+        term = collector.term
+        context = ScanContext(
+            self._topic, self._request.partition, backwards=self._backwards, is_late=self._is_late
+        )
+        hits = []
+        for candidate in block.candidates:
+            sort_ms, _, _, _, fields = candidate
+            line = ParsedLine(self._topic, *fields[2:])
+            if sort_ms in self._times_ms and (term is None or term.matches(line)):
+                hits.append(candidate)
+                self._probes.try_on(line)
+        if not hits:
+            return None
+        self._has_matches = True
+        columns = CandidateBlock(hits[::-1] if self._backwards else hits)
+        count = collector.add_rows(SelectedRows(columns, columns.all_rows(), context))
+        if count == len(hits):
+            return None
+        _, _, offset, _, _ = hits[count - 1]
+        return offset if self._backwards else offset + 1
 
     def _add_in_bulk(self, block: Block, collector: BulkCollector) -> int | None:
         """Like ``_scan_block``, for a block whose candidates are all hits."""

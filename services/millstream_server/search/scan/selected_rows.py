@@ -1,0 +1,206 @@
+"""Some rows of a block. This is the form in which every collector receives its lines. No I/O.
+
+For example, a count by ``path`` receives the rows that match ``status>=500``, and asks for
+``table(["path"])``. If the file has a column for ``path``, no value is read. Otherwise, the field
+is extracted from these rows only. A cell that is still irregular needs ``line``.
+"""
+
+from collections.abc import Callable, Collection, Iterator
+from functools import cached_property
+
+import numpy as np
+
+from millstream_server.logs.columns.buffers import Strings, listed
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import label_fields
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.line.fields import ParsedLine
+from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
+from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
+from millstream_server.search.scan.record_block import RecordBlock
+from millstream_server.storage.batches.kafka_records import Fields
+
+#: Up to this many lines are parsed faster one by one, because the bulk parser has a fixed cost.
+HANDFUL = 48
+
+
+class ScanContext:
+    """What all rows of one scan have in common."""
+
+    def __init__(
+        self, topic: str, partition: int, *, backwards: bool, is_late: Callable[[], bool]
+    ) -> None:
+        self.topic = topic
+        self.partition = partition
+        self.backwards = backwards
+        self.is_late = is_late
+        #: The offset of a parsed line that is nested too deeply, if there was one.
+        self.too_deep_offset: int | None = None
+
+
+class SelectedRows:
+    """Rows in the order of their offsets, also in a backward scan. All arrays and indexes refer to
+    the selected rows, and each is computed on first use."""
+
+    def __init__(self, block: RecordBlock, rows: Integers, context: ScanContext) -> None:
+        self.block = block
+        #: The number of each row within the block.
+        self.rows = rows
+        self.context = context
+
+    def __len__(self) -> int:
+        return len(self.rows)
+
+    def take(self, indexes: Integers | Mask | slice) -> "SelectedRows":
+        """Return some of the rows. Indexes must be ascending."""
+        return SelectedRows(self.block, self.rows[indexes], self.context)
+
+    def nearest(self, count: int) -> "SelectedRows":
+        """Return at most this many rows: the first ones in the direction of the scan."""
+        if count >= len(self):
+            return self
+        return self.take(slice(len(self) - count, None) if self.context.backwards else slice(count))
+
+    def beyond(self, count: int) -> "SelectedRows":
+        """Return the rows that ``nearest`` leaves out."""
+        rest = max(0, len(self) - count)
+        return self.take(slice(rest) if self.context.backwards else slice(count, None))
+
+    def one_by_one(self, wanted: Mask | None = None) -> Iterator[int]:
+        """Yield the indexes of all or some rows, in the direction of the scan."""
+        indexes = range(len(self)) if wanted is None else np.flatnonzero(wanted).tolist()
+        return reversed(indexes) if self.context.backwards else iter(indexes)
+
+    def count_through(self, index: int) -> int:
+        """Return the number of rows that the scan has passed after the row with this index."""
+        return len(self) - index if self.context.backwards else index + 1
+
+    @cached_property
+    def offsets(self) -> Integers:
+        """The offset of each row."""
+        return self._own(self.block.offsets)
+
+    @cached_property
+    def sort_ms(self) -> Integers:
+        """The timestamp by which each row sorts. Time ranges and buckets apply to it."""
+        return self._own(self.block.sort_ms)
+
+    @cached_property
+    def times_ms(self) -> Integers:
+        """The timestamp that consumers receive for each row."""
+        return self._own(self.block.times_ms)
+
+    @cached_property
+    def epochs(self) -> Integers:
+        """The leader epoch of each row."""
+        return self._own(self.block.epochs)
+
+    @cached_property
+    def headers(self) -> HeaderSets:
+        """The headers. Unlike ``lines``, this does not read the values."""
+        return self.block.headers.take(self.rows)
+
+    @cached_property
+    def lines(self) -> ParsedLines:
+        """The values and headers of exactly these rows. They may be parsed already."""
+        return self.block.parsed(self.rows)
+
+    @cached_property
+    def is_pushed(self) -> Mask:
+        """The rows that were pushed with labels."""
+        return self.table([PUSHED_FIELD]).test(PUSHED_FIELD, lambda cell: cell.exists).certain
+
+    @cached_property
+    def record_nanos(self) -> Integers:
+        """``record_nanos`` for each row."""
+        stored = self.block.stored_nanos()
+        if stored is not None:
+            return self._own(stored)
+        nanos = np.zeros(len(self), np.int32)
+        unpushed = self.take(~self.is_pushed)
+        if len(unpushed) > HANDFUL:
+            nanos[~self.is_pushed] = line_nanos(unpushed.lines, unpushed.sort_ms)
+        elif len(unpushed):
+            values = listed(unpushed.lines.raw.values, None)
+            timed = zip(values, unpushed.sort_ms.tolist(), strict=True)
+            nanos[~self.is_pushed] = [record_nanos(value, (), time_ms) for value, time_ms in timed]
+        return with_pushed_nanos(nanos, self.headers)
+
+    @cached_property
+    def loki_nanos(self) -> Integers:
+        """``loki_nanos`` for each row."""
+        derived = derived_nanos(self.context.topic, self.context.partition, self.offsets)
+        return np.where(self.is_pushed | (self.record_nanos != 0), self.record_nanos, derived)
+
+    def stored_table(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        """Return the cells that are known without parsing."""
+        return _rows_of(self.block.stored_fields(names, as_numbers), self.rows)
+
+    def table(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        """Return the cells of some fields or labels: the stored ones, and the others as the bulk
+        parser extracts them. Those of a handful of rows stay irregular instead. The fields in
+        ``as_numbers`` may come as ``FieldTable.numbers``."""
+        table = self.stored_table(names, as_numbers)
+        is_missing = np.zeros(len(self), bool)
+        missing_names = []
+        for name in dict.fromkeys([*label_fields(names), *filter(has_cells, names)]):
+            is_irregular = table.cells(name).irregular()
+            if is_irregular.any():
+                is_missing |= is_irregular
+                missing_names.append(name)
+        missing = np.flatnonzero(is_missing)
+        if len(missing) <= HANDFUL and PUSHED_FIELD not in missing_names:
+            return table
+        extracted = self.block.extracted_fields(self.rows[missing], missing_names)
+        columns = dict(table.columns)
+        for name in missing_names:
+            columns[name] = filled(table.cells(name), missing, extracted.cells(name))
+        return table._replace(columns=columns)
+
+    def record(self, index: int) -> Fields:
+        """Return the key, the value and the headers of one row. Its deltas are zero."""
+        row = self.rows.item(index)
+        key = item_of(self.block.keys, row)
+        value = item_of(self.block.value_strings, row)
+        return 0, 0, key, value, self.block.headers.at(row)
+
+    def line(self, index: int) -> ParsedLine:
+        """Return one row for the line parser, with its topic and key."""
+        _, _, key, value, headers = self.record(index)
+        line = ParsedLine(self.context.topic, key, value, headers)
+        if line.is_too_deep:
+            self.context.too_deep_offset = self.offsets.item(index)
+        return line
+
+    def _own(self, column: Integers) -> Integers:
+        return column if len(self.rows) == len(column) else column[self.rows]
+
+
+def item_of(strings: Strings | None, row: int) -> bytes | None:
+    """Return one item of a column, which may be absent."""
+    if strings is None or (strings.is_null is not None and strings.is_null[row]):
+        return None
+    return strings.data[strings.bounds.item(row) : strings.bounds.item(row + 1)].tobytes()
+
+
+def filled(cells: Cells, rows: Integers, found: Cells) -> Cells:
+    """Replace the irregular cells among some rows with those that were found for these rows."""
+    is_replaced = cells.irregular()[rows]
+    if len(rows) == len(cells.codes) and is_replaced.all():
+        return found
+    both = Cells.of([*cells.distinct, *found.distinct])
+    codes = both.codes.take(cells.codes)
+    codes[rows[is_replaced]] = both.codes[len(cells.distinct) :].take(found.codes[is_replaced])
+    return Cells(codes, both.distinct)
+
+
+def _rows_of(table: FieldTable, rows: Integers) -> FieldTable:
+    if len(rows) == table.row_count:
+        return table
+    columns = {
+        name: Cells(cells.codes[rows], cells.distinct) for name, cells in table.columns.items()
+    }
+    numbers = {name: column[rows] for name, column in table.numbers.items()}
+    return FieldTable(len(rows), columns, numbers)
