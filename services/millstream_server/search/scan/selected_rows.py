@@ -53,7 +53,7 @@ class SelectedRows:
     def __len__(self) -> int:
         return len(self.rows)
 
-    def take(self, indexes: Integers | Mask | slice) -> "SelectedRows":
+    def take(self, indexes: "Integers | Mask | slice") -> "SelectedRows":
         """Return some of the rows. Indexes must be ascending."""
         return SelectedRows(self.block, self.rows[indexes], self.context)
 
@@ -68,7 +68,7 @@ class SelectedRows:
         rest = max(0, len(self) - count)
         return self.take(slice(rest) if self.context.backwards else slice(count, None))
 
-    def one_by_one(self, wanted: Mask | None = None) -> Iterator[int]:
+    def one_by_one(self, wanted: "Mask | None" = None) -> Iterator[int]:
         """Yield the indexes of all or some rows, in the direction of the scan."""
         indexes = range(len(self)) if wanted is None else np.flatnonzero(wanted).tolist()
         return reversed(indexes) if self.context.backwards else iter(indexes)
