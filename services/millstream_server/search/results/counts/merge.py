@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from functools import lru_cache
 from itertools import repeat
+from operator import itemgetter
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
@@ -19,10 +20,16 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 )
 from millstream_server.logs.line.fields import LineField
 from millstream_server.search.language.groups import condition_for
-from millstream_server.search.language.series import series_of
 from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
-from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
+from millstream_server.search.results.counts.scanned_groups import portions_of
+from millstream_server.search.results.counts.steps import (
+    ITEMS_PER_STEP,
+    Pace,
+    Steps,
+    sorted_in_steps,
+)
 from millstream_server.search.results.counts.table import GroupTable
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage, usage_warnings
 
@@ -49,8 +56,7 @@ class CountTotals:
         self._scoring = SeriesScorer(counting)
         self._memory_bytes = memory_bytes * (_STATISTICS_MEMORY_FACTOR if self._plan.inputs else 1)
         self._table = GroupTable(len(self._fields), self._plan)
-        # The same values recur in every chunk and time bucket.
-        self._series_of = lru_cache(_CACHED_VALUES)(series_of)
+        # The same values recur in every time bucket.
         self._condition_for = lru_cache(_CACHED_VALUES)(condition_for)
         self._bucket_totals: Counter[int] = Counter()
         self._usages = [ValueUsage() for _ in self._plan.inputs]
@@ -80,25 +86,18 @@ class CountTotals:
         result = response.counts
         ranking = self._ranking
         candidates = self._candidates
-        pace = Pace()
         # A ranking by a statistic has already seen the values of all series.
         if self._scoring.is_count or not candidates:
             for index, usage in enumerate(result.usages):
                 self._usages[index] = total_usage([self._usages[index], usage])
-        for group, partial in zip(result.groups, result.partials or repeat(b""), strict=False):
-            labels = tuple(group.values[:])
-            count = group.count
-            merged_bytes = 0
-            series = self._series_of(labels)
+        for groups in portions_of(result):
             if ranking is not None:
-                merged_bytes = ranking.add(series, count, partial)
+                yield from ranking.add(groups.series, groups.counts, groups.partials)
             else:
-                bucket_ms = group.bucket_start_ms if group.HasField("bucket_start_ms") else None
-                self._bucket_totals[bucket_ms or 0] += count
-                if not candidates or series in candidates:
-                    merged_bytes = self._table.add((bucket_ms, series), labels, count, partial)
-            if pace.ends_step(merged_bytes):
-                yield
+                add_counts(self._bucket_totals, groups.starts_ms, groups.counts)
+                is_wanted = list(map(candidates.__contains__, groups.series))
+                yield from self._table.add(groups.only(is_wanted) if candidates else groups)
+            yield
         if ranking is not None:
             yield from ranking.shrink(_GROUPS_MAX, self._memory_bytes)
         elif result.groups or result.excluded:
@@ -136,6 +135,7 @@ class CountTotals:
         scoring = self._scoring
         pace = Pace()
         groups = []
+        yield from table.choose_labels()
         for key, count in table.counts.items():
             partial = table.partials.get(key, b"")
             score = scoring.score(count, scoring.reduced(partial)) if partial else count
@@ -147,10 +147,10 @@ class CountTotals:
         for bucket_ms, _, labels, count, partial in (yield from sorted_in_steps(groups)):
             group = pb.SearchCount(
                 values=labels,
-                bucket_start_ms=bucket_ms,
+                bucket_start_ms=bucket_ms if self._counting.interval_ms else None,
                 count=count,
                 condition=" ".join(map(self._condition_for, self._fields, labels)),
-                bucket_total=self._bucket_totals[bucket_ms or 0],
+                bucket_total=self._bucket_totals[bucket_ms],
                 statistics=self._plan.results(self._plan.decode(partial)) if partial else None,
             )
             piece.append(group)
@@ -190,16 +190,21 @@ class CountTotals:
 
     def _rank_table(self) -> Steps[SeriesRanking]:
         ranking = SeriesRanking(self._scoring)
-        pace = Pace()
-        for key, count in self._table.counts.items():
-            if pace.ends_step(ranking.add(key[1], count, self._table.partials.get(key, b""))):
-                yield
+        table = self._table
+        all_keys = list(table.counts)
+        for start in range(0, len(all_keys), ITEMS_PER_STEP):
+            keys = all_keys[start : start + ITEMS_PER_STEP]
+            counts = list(map(table.counts.__getitem__, keys))
+            partials = list(map(table.partials.get, keys, repeat(b"")))
+            yield from ranking.add(list(map(itemgetter(1), keys)), counts, partials)
+            yield
         return ranking
 
     def _keep_top(self) -> Steps[None]:
         ranking = yield from self._rank_table()
         pace = Pace()
         labelled = []
+        yield from self._table.choose_labels()
         for negated_score, series, _ in (yield from ranking.ranked()):
             labelled.append((negated_score, self._table.labels(series), series))
             if pace.ends_step():

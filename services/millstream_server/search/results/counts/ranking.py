@@ -8,24 +8,24 @@ statistic is at most the largest of them.
 
 import math
 from array import array
+from collections.abc import Iterator, Sequence
+from itertools import filterfalse, repeat
+from operator import mod, neg
 from zlib import crc32
 
-from msgspec import Struct
-
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.search.results.counts.steps import Pace, Steps, sorted_in_steps
+from millstream_server.search.results.counts.steps import (
+    ITEMS_PER_STEP,
+    Pace,
+    Steps,
+    sorted_in_steps,
+)
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 
 #: The score of a series without numbers.
 NO_SCORE = -math.inf
 _SLOTS = 1 << 19
-
-
-class _RankedSeries(Struct, gc=False):
-    #: A bound for the score of the series' lines that were forgotten before this entry existed.
-    forgotten: float
-    count: int = 0
-    partial: bytes = b""
 
 
 class SeriesScorer:
@@ -71,7 +71,11 @@ class SeriesRanking:
 
     def __init__(self, scoring: SeriesScorer) -> None:
         self._scoring = scoring
-        self._entries: dict[str, _RankedSeries] = {}
+        self._counts: dict[str, int] = {}
+        # Empty in a ranking by the count.
+        self._partials: dict[str, bytes] = {}
+        # A bound for the score of a series' lines that were forgotten before its entry existed.
+        self._forgotten: dict[str, float] = {}
         self._size_bytes = 0
         self._bounds = array("d")
         #: No series without an entry has a higher score.
@@ -82,45 +86,69 @@ class SeriesRanking:
         """True if no series has been forgotten."""
         return not self._bounds
 
-    def add(self, series: str, count: int, partial: bytes) -> int:
-        """Add lines to a series, and return the size of the partials that had to be merged."""
-        entry = self._entries.get(series)
-        if entry is None:
-            forgotten = self._bounds[_slot(series)] if self._bounds else NO_SCORE
-            entry = self._entries[series] = _RankedSeries(forgotten)
-        entry.count += count
-        earlier = entry.partial
-        entry.partial = self._scoring.reduced(partial, entry.partial)
-        self._size_bytes += len(entry.partial) - len(earlier)
-        return len(earlier) + len(partial)
+    def add(
+        self, series: Sequence[str], counts: Sequence[int], partials: Sequence[bytes]
+    ) -> Steps[None]:
+        """Add lines to some series. ``partials`` may be empty in a ranking by the count."""
+        if self._bounds:
+            new = list(filterfalse(self._counts.__contains__, series))
+            bounds = map(self._bounds.__getitem__, _slots(new))
+            self._forgotten.update(zip(new, bounds, strict=True))
+        add_counts(self._counts, series, counts)
+        if self._scoring.is_count:
+            return
+        pace = Pace()
+        for name, partial in zip(series, partials, strict=True):
+            earlier = self._partials.get(name, b"")
+            self._partials[name] = self._scoring.reduced(partial, earlier)
+            self._size_bytes += len(self._partials[name]) - len(earlier)
+            if pace.ends_step(len(earlier) + len(partial)):
+                yield
 
     def shrink(self, series_max: int, memory_bytes: int) -> Steps[None]:
         """Forget series until the others fit."""
-        entries = self._entries
-        pace = Pace()
-        while len(entries) > 1 and (len(entries) > series_max or self._size_bytes > memory_bytes):
-            bounds = self._bounds = self._bounds or array("d", [NO_SCORE]) * _SLOTS
-            for _, series, bound in (yield from self.ranked())[len(entries) // 2 :]:
-                self._size_bytes -= len(entries.pop(series).partial)
-                slot = _slot(series)
-                if bound > bounds[slot]:
-                    bounds[slot] = bound
-                    self.forgotten_max = max(self.forgotten_max, bound)
-                if pace.ends_step():
-                    yield
+        counts = self._counts
+        while len(counts) > 1 and (len(counts) > series_max or self._size_bytes > memory_bytes):
+            self._bounds = self._bounds or array("d", [NO_SCORE]) * _SLOTS
+            ranked = yield from self.ranked()
+            for start in range(len(ranked) // 2, len(ranked), ITEMS_PER_STEP):
+                _, series, bounds = zip(*ranked[start : start + ITEMS_PER_STEP], strict=True)
+                self._forget(series, bounds)
+                yield
+
+    def _forget(self, series: Sequence[str], bounds: Sequence[float]) -> None:
+        self.forgotten_max = max(self.forgotten_max, *bounds)
+        for name, slot, bound in zip(series, _slots(series), bounds, strict=True):
+            del self._counts[name]
+            self._forgotten.pop(name, None)
+            self._size_bytes -= len(self._partials.pop(name, b""))
+            if bound > self._bounds[slot]:
+                self._bounds[slot] = bound
 
     def ranked(self) -> Steps[list[tuple[float, str, float]]]:
         """Return the negated score, the series and its highest possible score, best first."""
-        scoring = self._scoring
-        pace = Pace()
-        scored = []
-        for series, entry in self._entries.items():
-            score = scoring.score(entry.count, entry.partial)
-            scored.append((-score, series, scoring.bound(score, entry.forgotten)))
-            if pace.ends_step(len(entry.partial)):
-                yield
+        names = list(self._counts)
+        scored: list[tuple[float, str, float]] = []
+        for start in range(0, len(names), ITEMS_PER_STEP):
+            series = names[start : start + ITEMS_PER_STEP]
+            scores = yield from self._scores(series)
+            forgotten = map(self._forgotten.get, series, repeat(NO_SCORE))
+            bounds = map(self._scoring.bound, scores, forgotten)
+            scored += zip(map(neg, scores), series, bounds, strict=True)
+            yield
         return (yield from sorted_in_steps(scored))
 
+    def _scores(self, series: Sequence[str]) -> Steps[list[float]]:
+        if self._scoring.is_count:
+            return list(map(self._counts.__getitem__, series))
+        pace = Pace()
+        scores = []
+        for name in series:
+            scores.append(self._scoring.score(self._counts[name], self._partials[name]))
+            if pace.ends_step(len(self._partials[name])):
+                yield
+        return scores
 
-def _slot(series: str) -> int:
-    return crc32(series.encode()) % _SLOTS
+
+def _slots(series: Sequence[str]) -> Iterator[int]:
+    return map(mod, map(crc32, map(str.encode, series)), repeat(_SLOTS))

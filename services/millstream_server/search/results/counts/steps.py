@@ -1,6 +1,6 @@
 """Divides long work into steps, between which the caller lets its event loop run."""
 
-import heapq
+from collections import deque
 from collections.abc import Generator
 from typing import Any, TypeVar
 
@@ -12,7 +12,8 @@ Steps = Generator[None, None, T]
 _STEP_BYTES = 64 * 1024
 # A group takes about as long as this many bytes of its partial statistics.
 _GROUP_BYTES = 200
-_SORTED_PER_STEP = 2000
+#: A step has this many items if each takes about a microsecond.
+ITEMS_PER_STEP = 2000
 
 
 class Pace:
@@ -29,15 +30,14 @@ class Pace:
 
 def sorted_in_steps(items: list[_Sorted]) -> Steps[list[_Sorted]]:
     """Sort tuples."""
-    if len(items) <= _SORTED_PER_STEP:
+    if len(items) <= ITEMS_PER_STEP:
         return sorted(items)
-    runs = []
-    result = []
-    for start in range(0, len(items), _SORTED_PER_STEP):
-        runs.append(sorted(items[start : start + _SORTED_PER_STEP]))
+    runs: deque[list[_Sorted]] = deque()
+    for start in range(0, len(items), ITEMS_PER_STEP):
+        runs.append(sorted(items[start : start + ITEMS_PER_STEP]))
         yield
-    for item in heapq.merge(*runs):
-        result.append(item)
-        if not len(result) % _SORTED_PER_STEP:
-            yield
-    return result
+    while len(runs) > 1:
+        # Sorting two sorted runs only merges them.
+        runs.append(sorted(runs.popleft() + runs.popleft()))
+        yield
+    return runs[0]

@@ -1,14 +1,16 @@
 """The groups of a count, with all spellings of a value united."""
 
 from collections.abc import Collection, Sequence
+from itertools import filterfalse
 
 from millstream_server.search.language.series import digests_in
-from millstream_server.search.language.values import digest
+from millstream_server.search.results.counts.scanned_groups import ScannedGroups
 from millstream_server.search.results.counts.steps import Pace, Steps
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import StatisticsPlan
 
-#: The start of a time bucket, and the result of ``series_of``.
-Key = tuple[int | None, str]
+#: The start of a time bucket, or 0 without an interval, and the result of ``series_of``.
+Key = tuple[int, str]
 
 
 class GroupTable:
@@ -28,13 +30,20 @@ class GroupTable:
         size_bytes = self._partial_bytes + sum(column.size_bytes for column in self._columns)
         return groups > groups_max or size_bytes > memory_bytes
 
-    def add(self, key: Key, spellings: Sequence[str], count: int, partial: bytes) -> int:
-        """Add lines to a group, and return the size of the partials that had to be merged."""
-        self.counts[key] = self.counts.get(key, 0) + count
-        for column, value, text in zip(self._columns, digests_in(key[1]), spellings, strict=True):
-            column.add(value, text, count)
-        if not partial:
-            return 0
+    def add(self, groups: ScannedGroups) -> Steps[None]:
+        """Add lines to some groups."""
+        keys = list(zip(groups.starts_ms, groups.series, strict=True))
+        add_counts(self.counts, keys, groups.counts)
+        columns = zip(self._columns, groups.spellings, groups.digests, strict=False)
+        for column, spellings, digests in columns:
+            column.add(spellings, digests, groups.counts)
+        pace = Pace()
+        for key, partial in zip(keys, groups.partials, strict=False):
+            if pace.ends_step(self._add_partial(key, partial)):
+                yield
+
+    def _add_partial(self, key: Key, partial: bytes) -> int:
+        """Return the size of the partials that had to be merged."""
         merged_bytes = 0
         earlier = self.partials.get(key, b"")
         if earlier:
@@ -45,6 +54,11 @@ class GroupTable:
         self.partials[key] = partial
         self._partial_bytes += len(partial) - len(earlier)
         return merged_bytes
+
+    def choose_labels(self) -> Steps[None]:
+        """Prepare ``labels``, after the last addition."""
+        for column in self._columns:
+            yield from column.choose_labels()
 
     def labels(self, series: str) -> list[str]:
         """Return the most frequent spelling of each value of a series."""
@@ -64,9 +78,9 @@ class GroupTable:
             values = {digests_in(series)[index] for series in kept}
             self._columns[index] = smaller = _Column()
             for spelling, count in column.spellings.items():
-                value = digest(spelling)
+                value = column.digests[spelling]
                 if value in values:
-                    smaller.add(value, spelling, count)
+                    smaller.add([spelling], [value], [count])
                 if pace.ends_step():
                     yield
 
@@ -77,14 +91,23 @@ class _Column:
     def __init__(self) -> None:
         #: The most frequent spelling for the digest of each value.
         self.labels: dict[str, str] = {}
+        #: The number of lines and the digest for each spelling.
         self.spellings: dict[str, int] = {}
+        self.digests: dict[str, str] = {}
         self.size_bytes = 0
 
-    def add(self, value: str, spelling: str, count: int) -> None:
-        spellings = self.spellings
-        if spelling not in spellings:
-            self.size_bytes += len(spelling.encode())
-        spellings[spelling] = spellings.get(spelling, 0) + count
-        label = self.labels.setdefault(value, spelling)
-        if label != spelling and (-spellings[spelling], spelling) < (-spellings[label], label):
-            self.labels[value] = spelling
+    def add(self, spellings: Sequence[str], digests: Sequence[str], counts: Sequence[int]) -> None:
+        new = set(filterfalse(self.spellings.__contains__, spellings))
+        self.size_bytes += len("".join(new).encode())
+        self.digests.update(zip(spellings, digests, strict=True))
+        add_counts(self.spellings, spellings, counts)
+
+    def choose_labels(self) -> Steps[None]:
+        counts = self.spellings
+        pace = Pace()
+        for spelling, value in self.digests.items():
+            label = self.labels.setdefault(value, spelling)
+            if label != spelling and (-counts[spelling], spelling) < (-counts[label], label):
+                self.labels[value] = spelling
+            if pace.ends_step():
+                yield

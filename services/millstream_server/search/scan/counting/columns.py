@@ -2,17 +2,21 @@
 
 from collections.abc import Callable, Iterable
 from functools import cached_property
-from itertools import compress
+from itertools import compress, repeat
+from operator import attrgetter
 
 import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.logs.columns.cells import CellReadings, Mask
+from millstream_server.logs.columns.lists import identical_to, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.search.language.groups import label_of
+from millstream_server.search.language.groups import label_for
 from millstream_server.search.language.terms import Term
+from millstream_server.search.language.values import ABBREVIATION_LENGTH
+from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.scan.counting.counter import (
     FineBorders,
     Group,
@@ -115,19 +119,24 @@ class GroupedRows:
         """The bucket and the labels of each group. Different cells can have the same label, so a
         group may occur more than once."""
         examples = self._examples
-        times_ms = (
-            [0] * len(examples) if self._sort_ms is None else self._sort_ms[examples].tolist()
-        )
         labels = [
             _labels_at(cells, examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))
             for field, cells in zip(self._count.fields, self._columns, strict=True)
         ]
-        interval_ms = self._count.interval_ms
-        origin_ms = self._count.origin_ms
-        return [
-            (bucket_start_ms(time_ms, interval_ms, origin_ms), tuple(values))
-            for time_ms, *values in zip(times_ms, *labels, strict=True)
+        values = zip(*labels, strict=True) if labels else repeat((), len(examples))
+        return list(zip(self._bucket_starts_ms(), values, strict=True))
+
+    def _bucket_starts_ms(self) -> list[int | None]:
+        count = self._count
+        if not count.interval_ms or self._sort_ms is None:
+            return [None] * self.group_count
+        times_ms = self._sort_ms[self._examples]
+        buckets, examples = group_rows(len(times_ms), [_buckets(times_ms, count)])
+        starts_ms = [
+            bucket_start_ms(time_ms, count.interval_ms, count.origin_ms)
+            for time_ms in times_ms[examples].tolist()
         ]
+        return list(map(starts_ms.__getitem__, buckets.tolist()))
 
     def counted(self, weights: Integers | None = None) -> GroupCounts:
         """Return the counts. With ``weights``, each row stands for that many lines."""
@@ -135,8 +144,7 @@ class GroupedRows:
             self.group_indexes, None if weights is None else weights.take(self.rows)
         )
         counts = GroupCounts()
-        for group, total in zip(self.groups, totals.tolist(), strict=True):
-            counts[group] = counts.get(group, 0) + int(total)
+        add_counts(counts, self.groups, totals.astype(np.int64).tolist())
         if self._count.statistics and counts:
             counts.partials = self._partials
         return counts
@@ -159,13 +167,17 @@ class GroupedRows:
 
 def _labels_at(cells: Cells, rows: Integers, *, exact: bool) -> list[str]:
     """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
-    found = cells.at(rows)
-    labels: dict[object, str] = {
-        cell: (as_readings(cell).value or "") if exact else label_of(as_readings(cell))
-        for cell in set(found)
-        if cell is not IRREGULAR
-    }
-    return [labels[cell] for cell in found]
+    found = objects_of(cells.at(rows), len(rows))
+    labels = found.copy()
+    has_readings = identical_to(list(map(type, found)), CellReadings)
+    values = map(attrgetter("value"), found[has_readings])
+    labels[has_readings] = objects_of(values, int(has_readings.sum()))
+    labels[~mask_of(labels)] = ""
+    texts: list[str] = labels.tolist()
+    # A cell has no lone surrogates, so only its length can require an abbreviation.
+    for index in () if exact else np.flatnonzero(lengths_of(texts) > ABBREVIATION_LENGTH).tolist():
+        texts[index] = label_for(texts[index])
+    return texts
 
 
 def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:

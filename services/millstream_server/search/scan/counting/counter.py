@@ -7,13 +7,15 @@ A *group* is a time bucket and one label for each counted field. In a count by `
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
-from itertools import product
+from itertools import compress, product
 from math import inf, prod
+from operator import itemgetter, not_
 from typing import NamedTuple
 
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.groups import labels_of
 from millstream_server.search.language.series import series_of
+from millstream_server.search.scan.counting.bulk import add_counts, digests_of, series_names
 from millstream_server.search.statistics.partial import PartialStatistics, StatisticsPlan
 
 _ADDITION_BYTES = 70
@@ -116,12 +118,19 @@ class GroupCounter:
 
     def add_groups(self, groups: GroupCounts) -> None:
         """Add lines that were counted by their columns."""
-        for group, count in groups.items():
-            bucket_ms, values = group
-            if self._series and series_of(values) not in self._series:
-                self.excluded[bucket_ms or 0] += count
-            else:
-                self.counts[group] = self.counts.get(group, 0) + count
+        keys = list(groups)
+        counts = list(groups.values())
+        if self._series:
+            columns = zip(*map(itemgetter(1), keys), strict=True)
+            series = series_names(list(map(digests_of, columns)), len(keys))
+            is_wanted = list(map(self._series.__contains__, series))
+            is_excluded = list(map(not_, is_wanted))
+            buckets = list(map(itemgetter(0), compress(keys, is_excluded)))
+            starts_ms = [0] * len(buckets) if None in buckets else buckets
+            add_counts(self.excluded, starts_ms, compress(counts, is_excluded))
+            keys = list(compress(keys, is_wanted))
+            counts = list(compress(counts, is_wanted))
+        add_counts(self.counts, keys, counts)
         if groups.partials is None:
             return
         for group, partial in groups.partials(self.counts.__contains__):

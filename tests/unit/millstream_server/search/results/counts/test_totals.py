@@ -5,6 +5,8 @@ from random import Random
 import pytest
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.search.language.values import digest
+from millstream_server.search.scan.counting.bulk import digests_of
 from tests.fakes.memory_search import MemoryCluster
 from tests.log_formats import SAMPLES, WRAPPERS
 from tests.suites import cases
@@ -113,3 +115,9 @@ async def test_the_spellings_of_one_value_count_towards_the_memory_limit():
     cluster.memory_bytes = 5000
     with pytest.raises(ServiceError, match="too many groups"):
         await cluster.search(count={"fields": ["a"]})
+
+
+def test_the_digests_of_many_values_equal_those_of_each_value():
+    numbers = ["10", "1.50", "1.0", "-2.000", "1E3", "1.5e+3", "1e03", "0e+0", "1.2.0", "A\n\u0130"]
+    texts = [*numbers, *(value for value in VALUES if isinstance(value, str))]
+    assert digests_of(texts) == list(map(digest, texts))
