@@ -81,6 +81,18 @@ def cell_of(field: LineField, line: ParsedLine) -> Cell:
     return as_cell(CellReadings(value, tuple(sorted(texts)), field.exists(line)))
 
 
+def main_value(field: LineField, line: ParsedLine) -> str | None:
+    """Return one value for a field that may have several, unless a cell cannot hold it."""
+    rank = line_rank(line, field)[0] if field.is_level else None
+    if rank is not None:
+        return LEVELS[rank][0].upper()
+    texts = field.shown_texts(line)
+    # A pair in a sentence does not override a header.
+    in_headers = [text for text, _ in field.locate_in_envelope(line) if text in texts]
+    text = next(iter(in_headers or texts), None)
+    return str(text) if text is not None and fits_cell(text) else None
+
+
 def fits_cell(text: str) -> bool:
     """True if a cell may have this text. A final line break is read differently in some lines."""
     return len(text) <= TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text

@@ -13,11 +13,13 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
-from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.buffers import headers_of, listed, slice_codes
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, as_readings
+from millstream_server.logs.columns.header_sets import DistinctHeaders, HeaderSets
+from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line import streams
-from millstream_server.logs.line.fields import SOURCE_HEADERS
+from millstream_server.logs.line.fields import SOURCE_HEADERS, STREAM_HEADER
 from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.line.streams import DERIVED_FROM, PUSHED_FIELD, Headers
 
@@ -25,6 +27,8 @@ Pairs = tuple[tuple[str, str], ...]
 # Grafana's histogram groups by `level`. Other metadata may differ in every line.
 _METADATA_KEPT = ("level", *SOURCE_HEADERS)
 _CACHED_FIELDS_MAX = 16
+# Reading fewer sets is faster than comparing them.
+_ALIKE_SETS_MIN = 64
 # The host of pushed lines that have none. Unlike None, it is not replaced by the line's field.
 _NO_HOST = ""
 _PREFIXES = (streams.LABEL_PREFIX, streams.LABEL_OR_METADATA_PREFIX, PUSHED_FIELD)
@@ -80,7 +84,7 @@ class RowOrigins(NamedTuple):
             shortened = [(name, text if name in _METADATA_KEPT else "") for name, text in pairs]
             return tuple(shortened), streams.pushed_level(metadata)
 
-        used, examples = group_rows(len(headers.codes), [headers.codes])
+        used, examples = group_rows(len(headers.codes), [_alike(headers.distinct)[headers.codes]])
         sets = map(headers.distinct.__getitem__, headers.codes[examples].tolist())
         parts = map(streams.split_headers, sets)
         codes = np.array([number_of(pushed, *kept(metadata)) for pushed, metadata in parts], int)
@@ -94,6 +98,58 @@ class RowOrigins(NamedTuple):
             self.cached[field] = Cells.of([origin.cell(field) for origin in self.distinct])
         codes, distinct = self.cached[field]
         return Cells(codes.take(self.codes), distinct)
+
+
+class PushedSets(NamedTuple):
+    """What the reserved header says about each set of headers."""
+
+    is_pushed: Mask
+    #: The number of headers before the metadata.
+    label_counts: Integers
+    nanos: Integers
+
+    @classmethod
+    def of(cls, sets: DistinctHeaders) -> "PushedSets":
+        """Read one of the sets that have the same size and the same last header."""
+        bounds, names, values = headers_of(sets.array)
+        sizes = np.diff(bounds)
+        lasts = np.maximum(bounds[1:] - 1, bounds[:-1])
+        keys = [
+            slice_codes(data, item_bounds[lasts], item_bounds[bounds[1:]])[0]
+            for item_bounds, data, _ in (names, values)
+        ]
+        groups, examples = group_rows(len(sets), [sizes, *keys])
+        results = np.zeros((3, len(examples)), np.int64)
+        for group, headers in enumerate(map(sets.__getitem__, examples.tolist())):
+            nanos = streams.pushed_nanos(headers)
+            if nanos is not None:
+                _, metadata = streams.split_headers(headers)
+                results[:, group] = True, len(headers) - 1 - len(metadata), nanos
+        is_pushed, label_counts, all_nanos = results[:, groups]
+        return cls(is_pushed.astype(bool), label_counts, all_nanos)
+
+
+def _alike(sets: DistinctHeaders) -> Integers:
+    """Return a code for each set, which ignores the values of metadata that no origin keeps. A
+    trace id in the metadata would otherwise make the parser read every line's headers."""
+    if len(sets) < _ALIKE_SETS_MIN:
+        return np.arange(len(sets))
+    bounds, names, values = headers_of(sets.array)
+    name_codes, distinct_names = slice_codes(names.data, names.bounds[:-1], names.bounds[1:])
+    value_codes, _ = slice_codes(values.data, values.bounds[:-1], values.bounds[1:])
+    is_kept = mask_of(map(_is_kept, listed(distinct_names, b"")))[name_codes]
+    label_ends = bounds[:-1] + PushedSets.of(sets).label_counts
+    is_kept |= np.arange(len(name_codes)) < label_ends.repeat(np.diff(bounds))
+    is_kept |= np.diff(values.bounds) == 0
+    items = np.column_stack([name_codes, np.where(is_kept, value_codes, -1)]).astype(np.int32)
+    positions = bounds.astype(np.int64) * items.strides[0]
+    codes, _ = slice_codes(items.data, positions[:-1], positions[1:])
+    return codes
+
+
+def _is_kept(header_name: bytes) -> bool:
+    name = header_name.decode("utf-8", "replace")
+    return name in (*_METADATA_KEPT, STREAM_HEADER) or bool(streams.pushed_level([(name, b"info")]))
 
 
 def label_fields(fields: Iterable[str]) -> list[str]:

@@ -11,10 +11,10 @@ from functools import cache
 from millstream_server.logs.line.line_time import line_time_ns
 
 NANOS_PER_MS = 1_000_000
-# A time without a zone is read as UTC, so it differs from the timestamp by the offset of its zone.
-_ZONE_OFFSETS_MS = range(-14 * 3_600_000, 14 * 3_600_000 + 1, 15 * 60_000)
-# The years 1970 to 9000. Other timestamps cannot supply the year that a line lacks.
-_TIMESTAMPS_MS = range(222 * 10**12)
+#: A time without a zone is read as UTC, so it differs from the timestamp by its zone's offset.
+ZONE_OFFSETS_MS = range(-14 * 3_600_000, 14 * 3_600_000 + 1, 15 * 60_000)
+#: The years 1970 to 9000. Other timestamps cannot supply the year that a line lacks.
+TIMESTAMPS_MS = range(222 * 10**12)
 
 
 def nanos_of(value: bytes | None, timestamp_ms: int) -> int:
@@ -22,13 +22,13 @@ def nanos_of(value: bytes | None, timestamp_ms: int) -> int:
     outside that millisecond gives zero, so lines that were stamped on arrival keep their order."""
     if not value or not finer_digits(timestamp_ms % 1000).search(value):
         return 0
-    if timestamp_ms not in _TIMESTAMPS_MS:
+    if timestamp_ms not in TIMESTAMPS_MS:
         return 0
     time_ns = line_time_ns(value.decode("utf-8", "replace"), UTC, timestamp_ms * NANOS_PER_MS)
     if time_ns is None:
         return 0
     time_ms, nanos = divmod(time_ns, NANOS_PER_MS)
-    return nanos if time_ms - timestamp_ms in _ZONE_OFFSETS_MS else 0
+    return nanos if time_ms - timestamp_ms in ZONE_OFFSETS_MS else 0
 
 
 def digits_of(timestamp_ms: int) -> str:

@@ -28,8 +28,8 @@ _Times = msgspec.defstruct(
 )
 _decode_times = msgspec.json.Decoder(_Times, float_hook=str).decode
 _NAMED = rf'(?:{"|".join(TIME_KEYS)}|t)="?'
-# The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
-_BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
+#: The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
+BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
 _LATER_PAIR = re.compile(rf" {_NAMED}")
 _MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5}(?:[-T ]\d|\d{3}))")
 _HEADING = re.compile(
@@ -57,7 +57,7 @@ def line_time_ns(
         except (ValueError, RecursionError):
             pass  # The full parser accepts more.
     else:
-        before = _BEFORE_TIME.match(text)
+        before = BEFORE_TIME.match(text)
         if found := (before and TIME.match(text, before.end())) or TIME.match(text):
             return matched_time_ns(found, zone, reference_ns, day_first)
     if not _MAY_HAVE_TIME.search(text):

@@ -4,13 +4,25 @@ Each field has a typed column. One more column has a JSON object with the notes 
 field, or null if the row has none.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import count
 
 import msgspec
 import numpy as np
 import pyarrow as pa
 
+from millstream_server.logs.columns.buffers import (
+    Strings,
+    binary_array,
+    listed,
+    number_array,
+    string_array,
+    strings_of,
+    taken,
+)
 from millstream_server.logs.columns.cells import Cell
+from millstream_server.logs.columns.lists import Objects, identical_to, integers_of
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 from millstream_server.sealing.columns.notes import (
@@ -18,11 +30,9 @@ from millstream_server.sealing.columns.notes import (
     NO_NOTE,
     Note,
     Value,
-    joined_cell,
-    spelled,
-    split_cell,
 )
-from millstream_server.sealing.columns.schema import NOTES, FieldColumn
+from millstream_server.sealing.columns.schema import FIXED_KINDS, NOTES, FieldColumn, Kind
+from millstream_server.sealing.columns.typed_values import joined_cells, split_cells
 
 _TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
 # Further cells of a field in a row group become irregular, so that notes do not store ids.
@@ -41,24 +51,45 @@ def stored_names(columns: Sequence[FieldColumn]) -> list[str]:
     return [*(column.name for column in columns), NOTES] if columns else []
 
 
-def to_arrow(columns: Sequence[FieldColumn], table: FieldTable) -> list[pa.Array]:
-    """Return an array for each of the ``arrow_fields``."""
+def to_arrow(
+    columns: Sequence[FieldColumn],
+    table: FieldTable,
+    lines: Callable[[], ParsedLines] | None = None,
+) -> list[pa.Array]:
+    """Return an array for each of the ``arrow_fields``. The lines complete the fixed columns."""
     arrays = []
     noted = {}
     for column in columns:
-        codes, distinct = table.columns[column.field]
-        values: list[Value] = [None] * len(distinct)
-        note_codes = np.zeros(len(distinct), np.intp)
-        notes = {NO_NOTE: 0}
-        for code in np.flatnonzero(np.bincount(codes)).tolist():
-            values[code], note = split_cell(distinct[code], column.kind)
-            if note is not NO_NOTE:
-                note = note if note in notes or len(notes) < _NOTES_MAX else IRREGULAR_NOTE
-                note_codes[code] = notes.setdefault(note, len(notes))
-        arrays.append(pa.array(values, _TYPES[column.kind]).take(codes))
-        if len(notes) > 1:
-            noted[column.field] = note_codes.take(codes), list(notes)
+        cells = table.columns[column.field]
+        values, note_codes, notes = split_cells(cells.distinct, column.kind)
+        codes = cells.codes
+        if column.field in FIXED_KINDS and lines and (is_irregular := cells.irregular()).any():
+            main = lines().main_values(column.field)
+            codes = np.where(is_irregular, len(values) + main.codes, codes)
+            values = np.append(values, split_cells(main.distinct, column.kind).values)
+        arrays.append(taken(_typed_array(values, column.kind), codes))
+        if notes != [NO_NOTE]:
+            noted[column.field] = _limited(note_codes.take(cells.codes), notes)
     return [*arrays, _notes_array(table.row_count, noted)] if columns else []
+
+
+def _typed_array(values: Objects, kind: Kind) -> pa.Array:
+    is_null = identical_to(values, None)
+    present = np.where(is_null, "" if kind == "text" else 0, values)
+    if kind == "text":
+        bounds, data, _ = strings_of(binary_array(list(map(str.encode, present))))
+        return string_array(Strings(bounds, data, is_null)).view(pa.string())
+    numbers = present.astype(np.int64 if kind == "integer" else np.float64)
+    return number_array(numbers.view(np.int64), pa.int64(), is_null).view(_TYPES[kind])
+
+
+def _limited(codes: Integers, notes: Sequence[Note]) -> tuple[Integers, list[Note]]:
+    """Keep the most frequent notes, and make the cells with the others irregular."""
+    frequencies = np.bincount(codes, minlength=len(notes))
+    kept = np.argsort(-frequencies, kind="stable")[:_NOTES_MAX]
+    new_codes = np.full(len(notes), len(kept))
+    new_codes[kept] = np.arange(len(kept))
+    return new_codes.take(codes), [*map(notes.__getitem__, kept.tolist()), IRREGULAR_NOTE]
 
 
 def from_arrow(
@@ -81,19 +112,19 @@ def from_arrow(
             cells[column.field] = Cells(np.zeros(len(doubles), np.uint8), [None])
             if notes != [NO_NOTE]:
                 note_codes = note_codes.take(row_notes)
-                is_replaced = np.array([note.irregular or note.text is not None for note in notes])
+                is_replaced = np.array(list(map(_replaces_number, notes)))
                 doubles[is_replaced.take(note_codes)] = np.nan
-                distinct = [None, *(joined_cell(None, note) for note in notes)]
+                distinct = [None, *joined_cells([None] * len(notes), np.arange(len(notes)), notes)]
                 cells[column.field] = Cells((note_codes + 1) * np.isnan(doubles), distinct)
             continue
         codes, values = _dictionary(stored[column.name])
         if notes == [NO_NOTE]:
-            distinct = list(map(spelled, values))
+            distinct = joined_cells(values, np.zeros(len(values), np.intp), notes)
         else:
             note_codes = note_codes.take(row_notes)
             groups, rows = group_rows(len(codes), [codes, note_codes])
-            pairs = zip(codes[rows].tolist(), note_codes[rows].tolist(), strict=True)
-            distinct = [joined_cell(values[value], notes[note]) for value, note in pairs]
+            own_values = list(map(values.__getitem__, codes[rows].tolist()))
+            distinct = joined_cells(own_values, note_codes[rows], notes)
             codes = groups
         cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
     return FieldTable(stored.num_rows, cells, numbers)
@@ -117,7 +148,11 @@ def converted(
         added = lines().table(missing)
         row_count = added.row_count
         cells |= added.columns
-    return to_arrow(new, FieldTable(row_count, cells))
+    return to_arrow(new, FieldTable(row_count, cells), lines)
+
+
+def _replaces_number(note: Note) -> bool:
+    return (note.irregular and not note.suffix) or note.text is not None
 
 
 def _numbered(notes: Sequence[Note]) -> tuple[Integers, list[Note]]:
@@ -130,10 +165,10 @@ def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]
     objects: list[dict[str, Note]] = [{} for _ in rows]
     for field, (codes, notes) in noted.items():
         for members, code in zip(objects, codes[rows].tolist(), strict=True):
-            if notes[code] is not NO_NOTE:
+            if notes[code] != NO_NOTE:
                 members[field] = notes[code]
     texts = [msgspec.json.encode(members) if members else None for members in objects]
-    return pa.array(texts, pa.string()).take(groups)
+    return taken(binary_array(texts).view(pa.string()), groups)
 
 
 def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
@@ -141,12 +176,12 @@ def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
     import modules that delay a worker's first search by 0.1 s or more."""
     codes = np.zeros(len(chunks), np.int32)
     start = 0
-    known: dict[Value, int] = {None: 0}
+    known: dict[Value, int] = defaultdict(count(1).__next__, {None: 0})
     for chunk in chunks.chunks:
         if chunk.null_count < len(chunk):
             rows = _valid_rows(chunk)
             indexes, values = _chunk_dictionary(chunk, rows)
-            own = np.array([known.setdefault(value, len(known)) for value in values], np.int32)
+            own = integers_of(map(known.__getitem__, values), len(values))
             codes[start : start + len(chunk)][rows] = own.take(indexes)
         start += len(chunk)
     return codes, list(known)
@@ -182,6 +217,6 @@ def _chunk_dictionary(array: pa.Array, rows: Integers | slice) -> tuple[Integers
     numbers = np.frombuffer(data, f"i{array.type.byte_width}", array.offset + len(array))
     numbers = numbers[array.offset :][rows]
     if pa.types.is_dictionary(array.type):
-        return numbers, array.dictionary.to_pylist()
+        return numbers, list(map(bytes.decode, listed(array.dictionary, b"")))
     groups, examples = group_rows(len(numbers), [numbers])
     return groups, numbers[examples].view(float if array.type == pa.float64() else int).tolist()

@@ -18,7 +18,7 @@ from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.sealing.columns.notes import kind_of
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn, Kind, columns_for
+from millstream_server.sealing.columns.schema import FIXED_KINDS, FieldColumn, Kind, columns_for
 
 _NAME_SAMPLE_LINES = 128
 _VALUE_SAMPLE_LINES = 1024
@@ -34,7 +34,9 @@ _ID_NAME = re.compile(r"(?:(?:^|[-_.])(?i:id|uuid|port)|[a-z]I[dD])$")
 # Numbers that are mostly larger than this are times or ids.
 _QUANTITY_MAX = 1e9
 _CORE_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
-_NO_CANDIDATES = {*STANDARD_FIELDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
+_NO_CANDIDATES = {*FIXED_KINDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
+# Requests are often counted by this field, and its values are short.
+_CLIENT = "client"
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 
@@ -85,6 +87,8 @@ def _value_counts(cells: Cells) -> Counter[str]:
 
 def _kind(field: str, values: Counter[str]) -> Kind | None:
     """Return the type of a field's column, or None if it should have none."""
+    if field == _CLIENT:
+        return "text"
     total = values.total()
     is_id = _ID_NAME.search(field)
     has_few = total >= len(values) * (_LINES_PER_ID_MIN if is_id else _LINES_PER_VALUE_MIN)

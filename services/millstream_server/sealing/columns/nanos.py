@@ -6,7 +6,10 @@ it. If the line has ``12:00:00.123456Z`` and the timestamp is that millisecond, 
 """
 
 import re
-from itertools import chain
+from collections import defaultdict
+from datetime import UTC
+from itertools import chain, count, repeat
+from operator import add, itemgetter
 
 import numpy as np
 import stringzilla
@@ -14,13 +17,19 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.lists import mask_of
+from millstream_server.logs.columns.lists import Objects, integers_of, mask_of, objects_of
+from millstream_server.logs.columns.origins import PushedSets
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, is_json
-from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.fine_time import NANOS_PER_MS, finer_digits, nanos_of
-from millstream_server.logs.line.formats.times import parse_time_ns
-from millstream_server.logs.line.line_time import TIME_KEYS
-from millstream_server.logs.line.streams import pushed_nanos
+from millstream_server.logs.columns.table import Integers, group_rows
+from millstream_server.logs.line.fine_time import (
+    NANOS_PER_MS,
+    TIMESTAMPS_MS,
+    ZONE_OFFSETS_MS,
+    finer_digits,
+    nanos_of,
+)
+from millstream_server.logs.line.formats.times import TIME, matched_time_ns, parse_time_ns
+from millstream_server.logs.line.line_time import BEFORE_TIME, TIME_KEYS
 
 _ZERO_DIGITS = bytes.maketrans(b"123456789", b"0" * 9)
 # The usual notation of a time in JSON, with zeros for its digits.
@@ -31,11 +40,40 @@ _WEIGHTS_NS = np.array([600e9, 60e9, 0, 10e9, 1e9, 0, *10 ** np.arange(8, -1, -1
 # These times fit into 64 bits. They exclude the start of 1970, which the parser ignores.
 _TIMES_NS = range(10**18, 9 * 10**18)
 _UNKNOWN = -1
+_DAY_MS = 86_400_000
+# The index of the fraction among the groups of ``TIME``.
+_FRACTION = 2
 
 
-def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:
-    """Return ``nanos_of`` for each record. Times that are already decoded save most calls."""
-    nanos = np.full(len(lines), _UNKNOWN, np.int32)
+def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> NDArray[np.int32]:
+    """Return ``record_nanos`` for each record. Each step leaves fewer rows to the next."""
+    nanos = with_pushed_nanos(np.full(len(lines), _UNKNOWN), lines.raw.headers)
+    is_open = nanos == _UNKNOWN
+    if not is_open.any():
+        return nanos
+    nanos[is_open] = _json_nanos(lines, timestamps_ms)[is_open]
+    rows = np.flatnonzero(is_open & (nanos != 0))
+    patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
+    found = map(re.Pattern.search, patterns, listed(taken(lines.raw.values, rows), b""))
+    nanos[rows] *= mask_of(found)
+    rows = np.flatnonzero(nanos == _UNKNOWN)
+    nanos[rows] = _text_nanos(listed(taken(lines.raw.values, rows), b""), timestamps_ms[rows])
+    rows = np.flatnonzero(nanos == _UNKNOWN)
+    unknown = listed(taken(lines.raw.values, rows), None)
+    nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
+    return nanos
+
+
+def with_pushed_nanos(nanos: Integers, headers: HeaderSets) -> NDArray[np.int32]:
+    """Return ``record_nanos`` for each record, given ``nanos_of``."""
+    sets = PushedSets.of(headers.distinct)
+    pushed = sets.nanos[headers.codes] + headers.nanos
+    return np.where(sets.is_pushed[headers.codes], pushed, nanos).astype(np.int32)
+
+
+def _json_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:
+    """Return the nanoseconds that follow from the times which are already decoded."""
+    nanos = np.full(len(lines), _UNKNOWN)
     for group in filter(is_json, chain(*lines.layers.depths[:1])):
         key = next((key for key in TIME_KEYS if key in group.members.keys), None)
         if key is None or not group.spells_names:
@@ -45,22 +83,53 @@ def line_nanos(lines: ParsedLines, timestamps_ms: Integers) -> Integers:
             times_ms, own = np.divmod(times_ns, NANOS_PER_MS)
             is_known = (own == 0) | (times_ms == timestamps_ms[group.rows])
             nanos[group.rows] = np.where(is_known, own, _UNKNOWN)
-    rows = np.flatnonzero(nanos)
-    patterns = map(finer_digits, (timestamps_ms[rows] % 1000).tolist())
-    found = map(re.Pattern.search, patterns, listed(taken(lines.raw.values, rows), b""))
-    nanos[rows] *= mask_of(found)
-    rows = np.flatnonzero(nanos == _UNKNOWN)
-    unknown = listed(taken(lines.raw.values, rows), None)
-    nanos[rows] = list(map(nanos_of, unknown, timestamps_ms[rows].tolist()))
     return nanos
 
 
-def with_pushed_nanos(nanos: Integers, headers: HeaderSets) -> NDArray[np.int32]:
-    """Return ``record_nanos`` for each record, given ``nanos_of``."""
-    sets = map(headers.distinct.__getitem__, range(len(headers.distinct)))
-    of_sets = np.array([_UNKNOWN if each is None else each for each in map(pushed_nanos, sets)])
-    pushed = of_sets[headers.codes]
-    return np.where(pushed == _UNKNOWN, nanos, pushed + headers.nanos).astype(np.int32)
+def _text_nanos(values: list[bytes], timestamps_ms: Integers) -> Integers:
+    """Return the nanoseconds of the texts that have a time with a decimal fraction at their start.
+    The parser reads one time of each minute, and the others follow from their seconds."""
+    nanos = np.full(len(values), _UNKNOWN)
+    matches = _leading_times(list(map(bytes.decode, values, repeat("utf-8"), repeat("replace"))))
+    is_usual = (timestamps_ms >= TIMESTAMPS_MS.start) & (timestamps_ms < TIMESTAMPS_MS.stop)
+    rows = np.flatnonzero(mask_of(matches) & is_usual)
+    # A missing fraction is read as a colon, after which a count of milliseconds would follow.
+    separators = map(itemgetter(_FRACTION), map(re.Match.groups, matches[rows], repeat(":")))
+    rows = rows[~mask_of(map(str.startswith, separators, repeat(":")))]
+    if not len(rows):
+        return nanos
+    minutes, seconds, fractions, *rest = zip(*map(re.Match.groups, matches[rows]), strict=True)
+    digits = map(str.ljust, map(itemgetter(slice(1, None)), fractions), repeat(9), repeat("0"))
+    in_minute_ns = integers_of(map(int, map(add, seconds, digits)), len(rows))
+    numbers: dict[tuple[str | None, ...], int] = defaultdict(count().__next__)
+    codes = integers_of(map(numbers.__getitem__, zip(minutes, *rest, strict=True)), len(rows))
+    groups, examples = group_rows(len(rows), [codes, timestamps_ms[rows] // _DAY_MS])
+    starts_ms = np.zeros(len(examples), np.int64)
+    is_valid = np.zeros(len(examples), bool)
+    for group, example in enumerate(examples.tolist()):
+        row = rows[example]
+        time_ns = matched_time_ns(matches[row], UTC, timestamps_ms.item(row) * NANOS_PER_MS)
+        if time_ns is not None:
+            starts_ms[group] = (time_ns - in_minute_ns.item(example)) // NANOS_PER_MS
+            is_valid[group] = True
+    in_minute_ms, own = np.divmod(in_minute_ns, NANOS_PER_MS)
+    shifts_ms = starts_ms[groups] + in_minute_ms - timestamps_ms[rows]
+    nanos[rows] = own * (is_valid[groups] & np.isin(shifts_ms, ZONE_OFFSETS_MS))
+    return nanos
+
+
+def _leading_times(texts: list[str]) -> Objects:
+    """Return the match of ``TIME`` that ``line_time_ns`` finds at the start of each text."""
+    items = objects_of(texts, len(texts))
+    matches: Objects = np.full(len(texts), None, object)
+    is_text = ~mask_of(map(str.startswith, texts, repeat("{")))
+    prefixes = objects_of(map(BEFORE_TIME.match, texts), len(texts))
+    rows = np.flatnonzero(is_text & mask_of(prefixes))
+    starts = map(re.Match.end, prefixes[rows])
+    matches[rows] = objects_of(map(TIME.match, items[rows], starts), len(rows))
+    rows = np.flatnonzero(is_text & ~mask_of(matches))
+    matches[rows] = objects_of(map(TIME.match, items[rows]), len(rows))
+    return matches
 
 
 def _uniform_times_ns(times: list[str]) -> Integers | None:

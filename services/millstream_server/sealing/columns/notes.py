@@ -20,13 +20,14 @@ from millstream_server.logs.columns.cells import (
 from millstream_server.sealing.columns.schema import Kind
 
 Value = str | int | float | None
-_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
-_FLOAT = re.compile(r"-?(?:0|[1-9][0-9]{0,17})(?:\.([0-9]{1,30}))?(?:[eE][-+]?[0-9]{1,2})?")
+INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
+FLOAT = re.compile(r"-?(?:0|[1-9][0-9]{0,17})(?:\.([0-9]{1,30}))?(?:[eE][-+]?[0-9]{1,2})?")
 
 
 class Note(msgspec.Struct, frozen=True, omit_defaults=True):
     """The differences between a cell and its stored value."""
 
+    #: Also set beside ``suffix``, so that version 0.4.0 parses such a line.
     irregular: bool = False
     #: The cell's value, if the stored value does not give its spelling.
     text: str | None = None
@@ -38,6 +39,8 @@ class Note(msgspec.Struct, frozen=True, omit_defaults=True):
     derived: bool = False
     #: The result of ``field=*``, if it does not follow from having a value.
     exists: bool | None = None
+    #: Queries also compare the value with this punctuation after it.
+    suffix: str = ""
 
 
 NO_NOTE = Note()
@@ -46,14 +49,14 @@ IRREGULAR_NOTE = Note(irregular=True)
 
 def kind_of(text: str) -> Kind:
     """Return the narrowest type of column for a value."""
-    return "integer" if _INTEGER.fullmatch(text) else "float" if _FLOAT.fullmatch(text) else "text"
+    return "integer" if INTEGER.fullmatch(text) else "float" if FLOAT.fullmatch(text) else "text"
 
 
 def split_cell(cell: Cell, kind: Kind) -> tuple[Value, Note]:
     """Return the stored form of a cell."""
     if isinstance(cell, str):
         if kind == "integer":
-            return (int(cell), NO_NOTE) if _INTEGER.fullmatch(cell) else (None, Note(text=cell))
+            return (int(cell), NO_NOTE) if INTEGER.fullmatch(cell) else (None, Note(text=cell))
         return (cell, NO_NOTE) if kind == "text" else _split_float(cell)
     if cell is None:
         return None, NO_NOTE
@@ -89,7 +92,7 @@ def spelled(value: Value, decimals: int | None = None) -> str | None:
 
 
 def _split_float(text: str) -> tuple[Value, Note]:
-    found = _FLOAT.fullmatch(text)
+    found = FLOAT.fullmatch(text)
     if not found:
         return None, Note(text=text)
     number = float(text) or 0.0  # A dictionary may not keep -0.0 and 0.0 apart.

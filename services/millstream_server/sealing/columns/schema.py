@@ -12,8 +12,10 @@ import msgspec
 Kind = Literal["text", "integer", "float"]
 
 COLUMNS_MAX = 24
-#: Every file has a text column for these fields.
+#: The labels of a line that was not pushed come from these fields.
 STANDARD_FIELDS = ("level", "service", "host")
+#: Every file has these columns, with these types. A line with several values has its main value.
+FIXED_KINDS: dict[str, Kind] = {**dict.fromkeys(STANDARD_FIELDS, "text"), "status": "integer"}
 #: The column for the parts of cells that the other columns cannot hold.
 NOTES = "field_notes"
 
@@ -29,25 +31,23 @@ class FieldColumn(msgspec.Struct, frozen=True):
 
 
 def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[FieldColumn]:
-    """Return columns for the standard fields, and for the first of these fields that fit.
+    """Return columns for the fixed fields, and for the first of these fields that fit.
 
     SQL engines ignore the case of names, and read a dot as a path. A name therefore has only
     lower-case letters, digits and underscores, and differs from the ``reserved`` names.
     """
-    others = (field for field in kinds if field not in STANDARD_FIELDS)
-    chosen = islice(others, COLUMNS_MAX - len(STANDARD_FIELDS))
+    others = (field for field in kinds if field not in FIXED_KINDS)
+    chosen = islice(others, COLUMNS_MAX - len(FIXED_KINDS))
     reserved = {NOTES, *map(str.lower, reserved)}
     columns: dict[str, FieldColumn] = {}
     # A field whose name is already safe keeps it.
-    for field in (*STANDARD_FIELDS, *sorted(chosen, key=lambda name: (_safe(name) != name, name))):
+    for field in (*FIXED_KINDS, *sorted(chosen, key=lambda name: (_safe(name) != name, name))):
         name = _safe(field)
         if name in reserved or not name[:1].isalpha():
             name = f"field_{name}"
         while name in columns or name in reserved:
             name += f"_{crc32(field.encode()):08x}"
-        columns[name] = FieldColumn(
-            field, name, "text" if field in STANDARD_FIELDS else kinds[field]
-        )
+        columns[name] = FieldColumn(field, name, FIXED_KINDS.get(field) or kinds[field])
     return list(columns.values())
 
 

@@ -6,13 +6,13 @@ line can have the field: its layers, the pairs in its text, and its headers. Fin
 asks the parser about a few typical lines, and derives the other cells from its results.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property, partial
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import repeat
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR, Cell, Mask, cell_of
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, main_value
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
@@ -40,6 +40,7 @@ from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS,
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
+_CellReader = Callable[[LineField, ParsedLine], Cell]
 
 
 class ParsedLines:
@@ -64,8 +65,12 @@ class ParsedLines:
         """Return ``cell_of`` for each line, for a field that ``has_cells``. The cells of a huge
         line are irregular."""
         if name not in self._cells:
-            self._cells[name] = self._extract(LineField(name))
+            self._cells[name] = self._extract(LineField(name), cell_of)
         return self._cells[name]
+
+    def main_values(self, name: str) -> Cells:
+        """Return ``main_value`` for each line, like ``cells``."""
+        return self._extract(LineField(name), main_value)
 
     def line(self, row: int) -> ParsedLine:
         """Return one line, without its topic and key."""
@@ -116,7 +121,7 @@ class ParsedLines:
         chains, _ = group_rows(len(self), columns)
         return chains + 1
 
-    def _extract(self, field: LineField) -> Cells:
+    def _extract(self, field: LineField, read: _CellReader) -> Cells:
         inputs = FieldInputs(field, len(self))
         chains = np.zeros(len(self), np.intp)
         has_own_member = np.zeros(len(self), bool)
@@ -135,11 +140,12 @@ class ParsedLines:
         texts = self.free_texts[may_skip].tolist()
         is_named[may_skip] = containing(texts, FIELD_SIGNS) & containing(texts, field.naming_texts)
         unsure = np.flatnonzero(self.layers.is_unsure)
-        cell_at = partial(self._cell_at, field, self.raw.is_huge)
-        return inputs.cells([chains, is_named], unsure, cell_at)
+        is_huge = self.raw.is_huge
 
-    def _cell_at(self, field: LineField, is_huge: Mask, row: int) -> Cell:
-        return IRREGULAR if is_huge[row] else cell_of(field, self.line(row))
+        def cell_at(row: int) -> Cell:
+            return IRREGULAR if is_huge[row] else read(field, self.line(row))
+
+        return inputs.cells([chains, is_named], unsure, cell_at)
 
     def _header_places(self, field: LineField) -> Iterator[Place]:
         headers = self.raw.headers

@@ -9,11 +9,14 @@ import pytest
 
 from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns.cells import IRREGULAR, CellReadings, cell_of
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing import parsed_lines
 from millstream_server.logs.columns.parsing.layers import text_formats
 from millstream_server.logs.columns.parsing.members import json_decoding as decoding
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.logs.line.streams import PushedStream
 from millstream_server.sealing.columns.nanos import line_nanos
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import (
@@ -173,3 +176,30 @@ def test_a_message_supplies_each_field_of_its_format(row):
         value = json.dumps({"message": mutate(random, sample.text)}).encode()
         for name in sample.fields:
             check_extraction([name], Records([value]))
+
+
+@pytest.mark.parametrize(
+    "line", ["E0131 12:00:00.123456 7 a.go:1] x", 'ts="2026-01-31 13:00:00,1234+01:00" msg=x']
+)
+def test_a_text_with_one_changed_byte_has_the_nanoseconds_that_the_parser_finds(line):
+    changes = product(range(len(line)), ("", "34", ":", "{", *"0169é"))
+    values = [(line[:at] + new + line[at + 1 :]).encode() for at, new in changes] * 3
+    times_ms = [1769860800123 + shift for shift in (0, 900_000, 1000) for _ in values[::3]]
+    expected = list(map(nanos_of, values, times_ms))
+    assert any(expected)
+    assert extracted_nanos(values, times_ms) == expected
+
+
+def test_origins_ignore_the_metadata_that_they_do_not_keep():
+    random = Random(1)
+    streams = [PushedStream({"app": name}) for name in ("shop", "mail")]
+    names = ["trace_id", "level", "lvl", "host", "app"]
+    headers = [
+        random.choice(streams).headers(
+            row, [(random.choice(names), random.choice(("warn", f"{row}")))]
+        )[: random.choice((9, 9, -1))]
+        for row in range(400)
+    ]
+    origins = RowOrigins.of(HeaderSets.of(headers))
+    expected = [RowOrigins.of(HeaderSets.of([own])).distinct[0] for own in headers]
+    assert [origins.distinct[code] for code in origins.codes] == expected

@@ -18,7 +18,7 @@ from tests.log_formats import WRAPPERS
 
 pytestmark = pytest.mark.slow
 
-STANDARD = {"level": "text", "service": "text", "host": "text"}
+STANDARD = {"level": "text", "service": "text", "host": "text", "status": "integer"}
 
 
 def lines_of(texts):
@@ -37,7 +37,8 @@ def through_parquet(columns, arrays):
 
 
 def stored(columns, lines):
-    return through_parquet(columns, arrow.to_arrow(columns, extract([*kinds_of(columns)], lines)))
+    table = extract([*kinds_of(columns)], lines)
+    return through_parquet(columns, arrow.to_arrow(columns, table, lines.parsed))
 
 
 def rows_of(table):
@@ -64,6 +65,24 @@ def test_sql_engines_see_numbers_nulls_and_usual_levels():
     assert table["level"] == ["WARNING", "ERROR", None]
     assert table["n"] == [1.5, None, 2.0]
     assert table[NOTES][2] is None
+
+
+def test_the_fixed_columns_have_the_main_value_of_a_line_with_several():
+    texts = [b"status=500 after status=200 service=db", b'{"status":[404,7],"level":["warn","x"]}']
+    table = stored(columns_for({}, ()), Records(texts, [[("service", b"shop")]] * 2)).to_pydict()
+    assert (table["status"], table["service"]) == ([500, 404], ["shop", "shop"])
+    assert table["level"] == [None, "WARNING"]
+
+
+@pytest.mark.parametrize("kind", ["integer", "float", "text"])
+def test_values_in_a_sentence_share_their_notes_and_stay_regular(kind):
+    columns = columns_for({"n": kind}, ())
+    lines = lines_of(f"Order(n={n}{',.)'[n % 3]} paid" for n in range(1000))
+    table = stored(columns, lines)
+    assert len(set(table[NOTES].to_pylist())) == 3
+    assert rows_of(arrow.from_arrow(columns, table))["n"] == rows_of(extract(["n"], lines))["n"]
+    # Version 0.4.0 ignores the suffix.
+    assert json.loads(table[NOTES][0].as_py()) == {"n": {"irregular": True, "suffix": ","}}
 
 
 def test_notes_do_not_store_the_ids_that_appear_in_a_column_of_numbers():
@@ -93,7 +112,6 @@ def test_frequent_numbers_and_fields_with_few_values_get_columns(write):
     kinds = kinds_of(choose_columns(lines_of(write(fields(n)) for n in range(2048)).raw(), ()))
     assert kinds == STANDARD | {
         "bytes": "integer",
-        "status": "integer",
         "took": "float",
         **dict.fromkeys(("path", "tenant_id", "logger"), "text"),
     }
