@@ -2,10 +2,12 @@
 
 import asyncio
 import copy
+import subprocess
 import sys
 import time
 import uuid
 import weakref
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -24,8 +26,12 @@ class EmbeddedNode:
     """Runs ``millstream serve`` in a folder. The constructor formats the folder unless it already
     holds a node's data, but does not start the node."""
 
-    def __init__(self, folder: Path, *, port: int = 0, **config: Any) -> None:
-        """``port`` is a gRPC port that the caller has reserved; by default, a free one."""
+    def __init__(
+        self, folder: Path, *, port: int = 0, program: Sequence[str] | None = None, **config: Any
+    ) -> None:
+        """``port`` is a gRPC port that the caller has reserved; by default, a free one. ``program``
+        is the ``millstream`` command of another version."""
+        self._program = program or (sys.executable, "-m", "millstream_server.cli")
         self._ports = ReservedPorts()
         free_port, self.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
         port = port or free_port
@@ -44,16 +50,21 @@ class EmbeddedNode:
             "log.format": "json",
             **{key.replace("_", "."): value for key, value in config.items()},
         }
-        if not (folder / "data" / NODE_FILE).exists():
+        is_formatted = (folder / "data" / NODE_FILE).exists()
+        if program and not is_formatted:
+            subprocess.run(self._command("format", keys), stdout=subprocess.DEVNULL, check=True)
+        elif not is_formatted:
             new_id, config = lambda: str(uuid.uuid4()), load_config(None, {}, keys).config
             asyncio.run(format_folder(config, SystemFiles(), new_id, inspect_peers))
         self._keys = keys
         self._process = self._prepare(keys)
 
     def _prepare(self, keys: dict[str, Any]) -> NodeProcess:
+        return NodeProcess(self._command("serve", keys), self.log_path, outlive_parent=False)
+
+    def _command(self, verb: str, keys: dict[str, Any]) -> list[str]:
         flags = [word for key, value in keys.items() for word in ("-X", f"{key}={value}")]
-        command = [sys.executable, "-m", "millstream_server.cli", "serve", *flags]
-        return NodeProcess(command, self.log_path, outlive_parent=False)
+        return [*self._program, verb, *flags]
 
     def sibling(self) -> "EmbeddedNode":
         """Return a second node, not started yet, that uses the same folder but different ports."""

@@ -14,7 +14,7 @@ from tests.cluster.request_cost.versions import BenchmarkError
 from tests.repository import ROOT
 from tools.benchmarks.peers.measures import advantages, rivals
 from tools.benchmarks.report import Report
-from tools.benchmarks.search.lines import BUCKET_MS, RARE_LITERAL, Lines, count_in
+from tools.benchmarks.search.lines import BUCKET_MS, RARE_LITERAL, SHORT_WORD, Lines, count_in
 from tools.benchmarks.search.timing import worker_cpu_seconds
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
 from tools.benchmarks.transactions.goals import COLUMNS, add_goals, title
@@ -78,6 +78,8 @@ def test_the_facts_about_generated_log_lines_are_true() -> None:
     assert facts.size_bytes == len(text) == pytest.approx(2e6, rel=0.01)
     assert len({line["span_id"] for _, line in parsed}) == lines.count
     assert text.count(RARE_LITERAL) == 1
+    assert facts.short_word_lines == sum(SHORT_WORD in line for line in text.splitlines())
+    assert facts.services == Counter(line["service"] for _, line in parsed)
     for trace_id, request_id, count in facts.requests:
         assert text.count(trace_id) == text.count(request_id) == count
     assert facts.histogram == Counter(

@@ -5,6 +5,7 @@ from functools import partial
 from millstream import search_counts, search_fields
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import DAY_MS, Lines
+from tools.benchmarks.search.stores import MILLSTREAM
 from tools.benchmarks.search.timing import seconds_of
 
 _HOUR_MS = DAY_MS // 24
@@ -31,4 +32,5 @@ def measure_fields(
         expected = {group.values[0]: group.count for group in groups}
         work = partial(levels, query, since_ms)
         runs_ms = [1000 * seconds_of(name, work, expected) for _ in range(repeat)]
-        report.add(f"{name}, ms", *runs_ms, column=column, at_most=goal_ms)
+        own_goal_ms = goal_ms if column == MILLSTREAM else None
+        report.add(f"{name}, ms", *runs_ms, column=column, at_most=own_goal_ms)

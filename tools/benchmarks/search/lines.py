@@ -13,6 +13,8 @@ from millstream_server.runtime.text.time_formats import format_timestamp
 
 # Only one line of a log contains this word.
 RARE_LITERAL = "deadlock"
+# Some IDs contain this text, which is too short for the index.
+SHORT_WORD = "7f3a"
 FIELD_QUERY = "service=shop level=error"
 FIELD_FILTER = 'select(.service == "shop" and .level == "ERROR")'
 DAY_MS = 86_400_000
@@ -75,6 +77,9 @@ class Facts:
         self.requests: list[Request] = []
         #: The timestamp and service of each error.
         self.errors: list[tuple[int, str]] = []
+        self.short_word_lines = 0
+        #: The number of lines of each service.
+        self.services: Counter[str] = Counter()
         #: The number of lines by the start of their time bucket and their level.
         self.histogram: Counter[tuple[int, str]] = Counter()
         #: The number of the gateway's lines by path and status.
@@ -105,6 +110,7 @@ class Lines:
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         facts = self.facts = Facts()
         random, written, order, has_rare_line = Random(1), 0, 0, False
+        short_word = SHORT_WORD.encode()
         while written < self.count:
             time_ms = self.start_ms + (self.end_ms - self.start_ms) * written // self.count
             time_text, bucket_ms = format_timestamp(time_ms), time_ms - time_ms % BUCKET_MS
@@ -123,6 +129,8 @@ class Lines:
                     f'"request_id":"{request_id}"{rest}}}'
                 ).encode()
                 facts.size_bytes += len(value) + 1
+                facts.short_word_lines += short_word in value
+                facts.services[service] += 1
                 facts.histogram[bucket_ms, level] += 1
                 if level == "ERROR":
                     facts.errors.append((time_ms, service))

@@ -53,9 +53,14 @@ def folder_bytes(folder: Path) -> int:
     return total
 
 
+def backlog_bytes(admin_port: int) -> float:
+    """Return the size of the records that a broker has yet to seal."""
+    return sum(scraping.values(admin_port, "millstream_seal_backlog_bytes"))
+
+
 def has_backlog(admin_port: int) -> bool:
     """True if a broker has records to seal."""
-    return sum(scraping.values(admin_port, "millstream_seal_backlog_bytes")) > _TAIL_BYTES
+    return backlog_bytes(admin_port) > _TAIL_BYTES
 
 
 def wait_for_merges(folder: Path) -> None:
@@ -72,7 +77,15 @@ def wait_for_merges(folder: Path) -> None:
     wait_until(is_quiet, "the end of merges", 0.5, SEALING_TIMEOUT_S)
 
 
-def wait_for_sealing(folder: Path, admin_port: int) -> None:
-    """Wait until a broker has sealed and merged its logs."""
-    wait_until(lambda: not has_backlog(admin_port), "the end of sealing", 2, SEALING_TIMEOUT_S)
-    wait_for_merges(folder)
+def wait_for_sealing(folder: Path, admin_port: int, tail_bytes: int = _TAIL_BYTES) -> None:
+    """Wait until a broker has sealed and merged its logs, except for at most ``tail_bytes``."""
+
+    def is_sealed() -> bool:
+        return backlog_bytes(admin_port) <= tail_bytes
+
+    while True:
+        wait_until(is_sealed, "the end of sealing", 2, SEALING_TIMEOUT_S)
+        wait_for_merges(folder)
+        # The metric is up to a second old, so the first wait may have missed the last records.
+        if is_sealed():
+            return

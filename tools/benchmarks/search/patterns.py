@@ -5,6 +5,7 @@ from functools import partial
 from millstream import search_counts, search_patterns
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import DAY_MS, Lines
+from tools.benchmarks.search.stores import MILLSTREAM
 from tools.benchmarks.search.timing import seconds_of
 
 # The length of each time range, and the goal for it.
@@ -25,4 +26,5 @@ def measure_patterns(
         [total] = search_counts(topic, since=since_ms, bootstrap_servers=address)
         work = partial(grouped_lines, since_ms)
         runs_ms = [1000 * seconds_of(name, work, total.count) for _ in range(repeat)]
-        report.add(f"{name}, ms", *runs_ms, column=column, at_most=goal_ms)
+        own_goal_ms = goal_ms if column == MILLSTREAM else None
+        report.add(f"{name}, ms", *runs_ms, column=column, at_most=own_goal_ms)

@@ -1,0 +1,1 @@
+"""Generates the logs of a mixed fleet, and knows what searches must find in them."""
