@@ -21,6 +21,8 @@ _QUIET_S = 20
 _TAIL_BYTES = 2 << 20
 # The metadata log and checkpoints grow by less than this.
 _NOISE_BYTES = 16 << 10
+# The broker needs up to 40 ms to list its metrics, and that counts as CPU time of the loading.
+_SCRAPE_PAUSE_S = 10
 
 
 @contextmanager
@@ -84,7 +86,7 @@ def wait_for_sealing(folder: Path, admin_port: int, tail_bytes: int = _TAIL_BYTE
         return backlog_bytes(admin_port) <= tail_bytes
 
     while True:
-        wait_until(is_sealed, "the end of sealing", 2, SEALING_TIMEOUT_S)
+        wait_until(is_sealed, "the end of sealing", _SCRAPE_PAUSE_S, SEALING_TIMEOUT_S)
         wait_for_merges(folder)
         # The metric is up to a second old, so the first wait may have missed the last records.
         if is_sealed():
