@@ -1,4 +1,4 @@
-"""``make test NAME=sql``: DuckDB and Spark run the manual's recipes on a folder and on MinIO.
+"""``make test NAME=sql``: SQL engines run the manual's recipes on a folder and on MinIO.
 
 The engines are a download of more than a gigabyte. PROGRAMS names a folder in which to keep them.
 """
@@ -16,12 +16,13 @@ from tests.compatibility.release import NAMES, stored_by, unpack
 from tests.fakes.manifests import FOLDER
 from tests.programs import installed, quick_jvm_environment
 from tests.sql.archives import write_eventful_topic, write_new_topic
-from tests.sql.recipes import DUCKDB_CONFIG, QUERY, recipe
+from tests.sql.recipes import DUCKDB_CONFIG, QUERY, code_blocks, recipe
 
 pytestmark = pytest.mark.slow
 
 # An extension needs exactly its own version of DuckDB, which verifies the extension's signature.
 PACKAGES = ("pyspark==4.3.0", "duckdb==1.5.5", "duckdb-extension-httpfs==1.5.5")
+PACKAGES += ("pandas==3.1.2", "datafusion==55.0.0")
 JARS = (
     "org.apache.hadoop:hadoop-aws:3.5.0",
     "software.amazon.awssdk:bundle:2.35.4",
@@ -84,7 +85,7 @@ def test_duckdb_sees_each_record_once(engines, archives, s3_bucket, tmp_path):
     program = ["import duckdb", f"database = duckdb.connect(config={DUCKDB_CONFIG})"]
     program.append(f"database.execute({setup!r})")
     for archive in archives:
-        program.append(f"database.execute({recipe('sql', archive)!r})")
+        program.append(f"database.execute({recipe('DuckDB', archive)!r})")
         program.append(f"results.append(database.execute({QUERY!r}).fetchall())")
     assert printed_rows(program, engines, tmp_path) == [*archives.values()]
 
@@ -109,7 +110,23 @@ def test_spark_sees_each_record_once(engines, archives, s3_bucket, tmp_path):
     program = ["from pyspark.sql import SparkSession"]
     program.append(f"SparkSession.builder.config(map={settings}).getOrCreate()")
     for archive in archives:
-        program.append(recipe("python", archive.replace("s3://", "s3a://")))
+        program.append(recipe("Spark", archive.replace("s3://", "s3a://")))
         program.append("spark.table('logs').collect()")  # Every column must be readable.
         program.append(f"results.append(spark.sql({QUERY!r}).collect())")
     assert printed_rows([*program, "spark.stop()"], engines, tmp_path) == [*archives.values()]
+
+
+@pytest.mark.parametrize("library", range(3), ids=["polars", "pandas", "datafusion"])
+async def test_a_dataframe_has_each_error_once(engines, tmp_path, library):
+    store = open_store(tmp_path.as_uri())
+    rows = await write_eventful_topic(store)
+    await store.close()
+    program = [
+        recipe("Polars", f"{store.url}/{FOLDER.root}"),
+        code_blocks("Polars")[1 + library],
+        "columns = pa.table(errors).select(['partition', 'offset', 'value']).to_pydict()",
+        "results.append(sorted(zip(*columns.values())))",
+    ]
+    expected = [row for row in rows if json.loads(row[2]).get("status") == 500]
+    assert expected
+    assert printed_rows(program, engines, tmp_path) == [expected]
