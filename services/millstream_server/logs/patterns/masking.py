@@ -3,10 +3,11 @@
 Numbers, IDs, addresses, paths, durations and short quotations become wildcards, so
 ``user "kim" paid 12.50 from 10.0.0.7`` becomes ``user "<*>" paid <*> from <*>``. A cheap first step
 replaces every digit with 0. Most messages then equal an earlier one, whose result is cached.
+
+``logs.columns.signatures.shapes`` relies on the rules below, so read it before you change one.
 """
 
 import re
-from collections.abc import Iterable
 from functools import lru_cache
 
 from millstream_server.logs.patterns.vocabulary import states_outcome
@@ -19,9 +20,17 @@ _TAIL_BYTES = 1000
 _HEAD_WORDS = 48
 _TAIL_WORDS = 12
 _WORD_LENGTH_MAX = 100
+#: Nothing is cut from a message of at most this size.
+WHOLE_BYTES_MAX = _HEAD_BYTES + _TAIL_BYTES
+QUOTED_LENGTH_MAX = 80
+MONTHS = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec"
+#: A quotation after a word with one of these endings is kept.
+REASON_ENDINGS = "err|error|failed|msg|message|reason"
 _CACHED_BYTES_MAX = 400
-_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
-_HEX_ID = re.compile(rb"[0a-f](?<![0A-Za-z].)[0a-f]{7,}+(?:-[0a-f]{4,}+){0,4}+(?![A-Za-z])")
+#: The first step of masking translates with ``ZEROS``, and replaces ``HEX_ID`` with ``ZEROED_ID``.
+ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+ZEROED_ID = b"0" * 8
+HEX_ID = re.compile(rb"[0a-f](?<![0A-Za-z].)[0a-f]{7,}+(?:-[0a-f]{4,}+){0,4}+(?![A-Za-z])")
 
 # Until the last step, a value is spelled 0.
 _ATOM = re.compile(rf"[^{SEPARATORS}{UNSPACED}]++")
@@ -34,12 +43,13 @@ _PHRASE = re.compile(
     r"|[A-Za-z]:\\[^\s\"',:]*+"
     r"|(?:[0a-fA-F]{0,4}+:){3,}+[0a-fA-F]{1,4}\b"
     r"|(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? (?:00? )?)?"
-    r"(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) (?=0)0++"
+    rf"(?:{MONTHS}) (?=0)0++"
     r"|0++ (?:[KMGTk]i?B|B|bytes?|[mnuµ]?s|secs?|seconds?|min|minutes?|hours?)\b)",
     re.ASCII,
 )
 _QUOTED = re.compile(
-    r"""((?:err|error|failed|msg|message|reason)"?[=:] ?)?(?<!\w)(["'])([^"']{0,80}+)\2(?!\w)(:?)"""
+    rf"""((?:{REASON_ENDINGS})"?[=:] ?)?"""
+    rf"""(?<!\w)(["'])([^"']{{0,{QUOTED_LENGTH_MAX}}}+)\2(?!\w)(:?)"""
 )
 _QUOTED_WORDS_MAX = 3
 _VALUE = re.compile(
@@ -53,18 +63,8 @@ _QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
 
 def masked(message: str) -> str:
     """Return a message as one printable line, with wildcards in place of its values."""
-    [data] = premasked([message])
-    if len(data) > _HEAD_BYTES + _TAIL_BYTES:
-        data = data[:_HEAD_BYTES] + b"0 0" + data[-_TAIL_BYTES:]  # The cut words become values.
+    data = HEX_ID.sub(ZEROED_ID, message.encode("utf-8", "replace").translate(ZEROS))
     return _cached(data) if len(data) <= _CACHED_BYTES_MAX else _masked(data)
-
-
-def premasked(messages: Iterable[str]) -> list[bytes]:
-    """Replace digits and hexadecimal IDs with zeros. This cheap first step determines the result of
-    ``masked``, so it serves as the key of caches."""
-    zeroed = [message.encode("utf-8", "replace").translate(_ZEROS) for message in messages]
-    distinct = {data: _HEX_ID.sub(b"0" * 8, data) for data in set(zeroed)}
-    return list(map(distinct.__getitem__, zeroed))
 
 
 def one_line(text: str) -> str:
@@ -76,6 +76,8 @@ def one_line(text: str) -> str:
 
 
 def _masked(data: bytes) -> str:
+    if len(data) > WHOLE_BYTES_MAX:
+        data = data[:_HEAD_BYTES] + b"0 0" + data[-_TAIL_BYTES:]  # The cut words become values.
     text = one_line(data.decode("utf-8", "ignore")).replace(WILDCARD, "0")
     # The segments of a request's path are separate words, because they name the endpoint.
     text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)

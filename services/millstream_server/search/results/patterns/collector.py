@@ -1,117 +1,177 @@
 """Counts the hits of one scan by their signature. No I/O."""
 
-from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Iterator
+from itertools import count, repeat
+from typing import NamedTuple
 
-from millstream.v1.search_patterns_pb2 import PatternExample
+import numpy as np
+
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
+from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
+from millstream_server.logs.columns.signatures.line_signatures import LineSignatures, signatures_of
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.levels import LEVEL
 from millstream_server.logs.patterns.masking import one_line
-from millstream_server.logs.patterns.signatures import Signature, example_of
+from millstream_server.logs.patterns.signatures import (
+    STATUS,
+    Signature,
+    example_of,
+    is_request,
+    short_example,
+)
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.search.language.terms import Term
-from millstream_server.search.results.patterns.bulk_signatures import BulkSignatures
-from millstream_server.search.scan.collectors import BulkCollector
-from millstream_server.search.scan.source import Candidate
-from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.search.results.portions import portion_of, stored_cells
+from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.search.scan.selected_rows import SelectedRows
 
-_BLOCK_LINES = 1024
-_BLOCK_BYTES = 1 << 20
-# With one more block, the largest signatures and examples still fit into a response.
-_SIGNATURES_MAX = 1500
-_EXAMPLE_BYTES_MAX = 16 << 20
+_PORTION_LINES = 32_768
+_PORTION_BYTES = 8 << 20
+# This many of the largest signatures and examples still fit into a response.
+_SIGNATURES_MAX = 2500
 _SERVICE = LineField("service")
 _SERVICE_LENGTH_MAX = 100
-# Later scans of this worker probably meet the same messages.
-_BULK = BulkSignatures()
 
 
-class SignatureCollector(BulkCollector):
+class _Example(NamedTuple):
+    """A line. Of two examples, the later one is greater."""
+
+    sort_ms: int
+    time_ms: int
+    offset: int
+    text: str
+    service: str
+
+
+class SignatureCollector(LineCollector):
     """The times and the latest line of each signature."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
         self._request = request
-        self._block: list[Candidate] = []
-        self._block_bytes = 0
-        self._times_ms: dict[Signature, list[int]] = defaultdict(list)
-        self._latest: dict[Signature, Candidate] = {}
+        self._numbers: dict[Signature, int] = {}
+        self._examples: dict[int, _Example] = {}
+        # For each portion, the number of each line's signature, and the time of the line.
+        self._line_numbers: list[Integers] = []
+        self._times_ms: list[Integers] = []
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Take a record that matches."""
-        _, _, _, value, _ = fields
-        self._block.append((sort_ms, time_ms, offset, epoch, fields))
-        self._block_bytes += len(value or b"")
-        if len(self._block) >= _BLOCK_LINES or self._block_bytes >= _BLOCK_BYTES:
-            self._count_block()
-
-    def add_all(self, hits: Sequence[Candidate]) -> None:
-        """Take several records that match."""
-        self._block += hits
-        self._block_bytes += _value_bytes(hits)
-        if len(self._block) >= _BLOCK_LINES or self._block_bytes >= _BLOCK_BYTES:
-            self._count_block()
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take a portion of the rows that match, and return its length."""
+        rows = portion_of(rows, _PORTION_LINES, _PORTION_BYTES)
+        found = signatures_of(rows.lines, stored_cells(rows, LEVEL.name))
+        numbers, taken = self._numbered(found, backwards=rows.context.backwards)
+        rows = rows.nearest(len(numbers))
+        self._line_numbers.append(numbers)
+        self._times_ms.append(rows.sort_ms)
+        self._keep_latest(rows, numbers, found.messages[taken])
+        self.is_full = len(self._numbers) >= _SIGNATURES_MAX
+        return len(rows)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the counts into a response."""
-        if self._block:
-            self._count_block()
-        asked = self._request.signatures
-        for signature, times_ms in self._times_ms.items():
-            times_ms.sort()
-            first_ms = times_ms[0]
-            last_ms = times_ms[-1]
-            interval_ms = interval_for(first_ms, last_ms, asked.interval_ms)
-            buckets = range(first_ms // interval_ms, last_ms // interval_ms + 2)
-            borders = [bisect_left(times_ms, bucket * interval_ms) for bucket in buckets]
-            count = response.signatures.counts.add(
+        if not self._numbers:
+            return
+        request = self._request
+        asked = request.signatures
+        numbers = np.concatenate(self._line_numbers)
+        times_ms = np.concatenate(self._times_ms).astype(np.int64)
+        trends = _trends(numbers, times_ms, asked.interval_ms)
+        is_recent = (times_ms >= asked.new_since_ms) & asked.HasField("new_since_ms")
+        recent_counts = np.bincount(numbers[is_recent], minlength=len(self._numbers)).tolist()
+        for (signature, number), trend in zip(self._numbers.items(), trends, strict=True):
+            latest = self._examples[number]
+            example = response.signatures.counts.add(
                 level=signature.level,
                 text=signature.text,
-                first_ms=first_ms,
-                last_ms=last_ms,
-                interval_ms=interval_ms,
-                counts=[end - start for start, end in pairwise(borders)],
-                example=self._example(signature),
-            )
-            if asked.HasField("new_since_ms"):
-                count.recent_count = len(times_ms) - bisect_left(times_ms, asked.new_since_ms)
+                first_ms=trend.first_ms,
+                last_ms=trend.last_ms,
+                interval_ms=trend.interval_ms,
+                counts=trend.counts,
+                recent_count=recent_counts[number],
+            ).example
+            example.topic = request.topic
+            example.partition = request.partition
+            example.offset = latest.offset
+            example.text = latest.text
+            example.service = latest.service
 
-    def _count_block(self) -> None:
-        hits = sorted(self._block)
-        latest = self._latest
-        self._block = []
-        self._block_bytes = 0
-        times_ms, *_, records = zip(*hits, strict=True)
-        for signature, rows in _BULK.groups(records):
-            self._times_ms[signature] += map(times_ms.__getitem__, rows)
-            hit = hits[rows[-1]]
-            if hit > latest.get(signature, ()):
-                latest[signature] = hit
-        example_bytes = _value_bytes(latest.values())
-        self.is_full = len(latest) >= _SIGNATURES_MAX or example_bytes >= _EXAMPLE_BYTES_MAX
+    def _numbered(self, found: LineSignatures, *, backwards: bool) -> tuple[Integers, slice]:
+        """Number the new signatures. Returns the numbers of the nearest rows whose signatures fit
+        into the response, and the slice of those rows."""
+        codes = found.codes[::-1] if backwards else found.codes
+        _, firsts = np.unique(codes, return_index=True)
+        is_new = ~mask_of(map(self._numbers.__contains__, found.distinct))
+        new_firsts = np.sort(firsts[is_new])
+        free = _SIGNATURES_MAX - len(self._numbers)
+        row_count = new_firsts.item(free) if len(new_firsts) > free else len(codes)
+        added = map(found.distinct.__getitem__, codes[new_firsts[:free]].tolist())
+        self._numbers.update(zip(added, count(len(self._numbers))))
+        numbers = integers_of(map(self._numbers.get, found.distinct, repeat(-1)), len(firsts))
+        taken = slice(len(codes) - row_count, None) if backwards else slice(row_count)
+        return numbers[found.codes[taken]], taken
 
-    def _example(self, signature: Signature) -> PatternExample:
-        request = self._request
-        _, _, offset, _, fields = self._latest[signature]
-        line = ParsedLine(request.topic, *fields[2:])
-        return PatternExample(
-            topic=request.topic,
-            partition=request.partition,
-            offset=offset,
-            text=example_of(line),
-            service=one_line((_SERVICE.first_text(line) or "")[:_SERVICE_LENGTH_MAX]),
-        )
+    def _keep_latest(self, rows: SelectedRows, numbers: Integers, messages: Objects) -> None:
+        # The sort is stable, so the offsets break ties.
+        order = np.lexsort([rows.times_ms, rows.sort_ms, numbers])
+        latest = np.sort(order[np.diff(numbers[order], append=-1) != 0])
+        examples = _examples(rows.take(latest), messages[latest])
+        for number, example in zip(numbers[latest].tolist(), examples, strict=True):
+            self._examples[number] = max(example, self._examples.get(number, example))
 
 
-def _value_bytes(hits: Iterable[Candidate]) -> int:
-    return sum([len(value or b"") for _, _, _, _, (_, _, _, value, _) in hits])
+def _examples(rows: SelectedRows, messages: Objects) -> Iterator[_Example]:
+    """Yield the rows as examples, given their ``LineSignatures.messages``."""
+    table = rows.table([_SERVICE.name, STATUS.name])
+    indexes = np.arange(len(rows))
+    services = table.cells(_SERVICE.name).at(indexes)
+    statuses = table.cells(STATUS.name).at(indexes)
+    sort_ms = rows.sort_ms.tolist()
+    times_ms = rows.times_ms.tolist()
+    offsets = rows.offsets.tolist()
+    for index, message in enumerate(messages.tolist()):
+        if message is None:
+            text = example_of(rows.lines.raw.line(index))
+        elif is_request(message):
+            text = short_example(message, _first_text(STATUS, statuses[index], rows, index))
+        else:
+            text = short_example(message, None)
+        service = _first_text(_SERVICE, services[index], rows, index) or ""
+        service = one_line(service[:_SERVICE_LENGTH_MAX])
+        yield _Example(sort_ms[index], times_ms[index], offsets[index], text, service)
+
+
+def _first_text(field: LineField, cell: Cell, rows: SelectedRows, index: int) -> str | None:
+    """Return ``LineField.first_text`` for a row with this cell."""
+    if cell is not IRREGULAR:
+        text = cell if isinstance(cell, str | None) else as_readings(cell).value
+        if text != "null":  # A cell does not show whether this is a text.
+            return text
+    return field.first_text(rows.lines.raw.line(index))
+
+
+class _Trend(NamedTuple):
+    """The times of one signature, as in ``SignatureCount``."""
+
+    first_ms: int
+    last_ms: int
+    interval_ms: int
+    counts: list[int]
+
+
+def _trends(numbers: Integers, times_ms: Integers, shortest_ms: int) -> Iterator[_Trend]:
+    """Return the trend of each signature, given the signature and the time of each line."""
+    order = numbers.argsort()
+    starts = np.flatnonzero(np.diff(numbers[order], prepend=-1))
+    first_ms = np.minimum.reduceat(times_ms[order], starts)
+    last_ms = np.maximum.reduceat(times_ms[order], starts)
+    chosen = map(interval_for, first_ms.tolist(), last_ms.tolist(), repeat(shortest_ms))
+    intervals_ms = integers_of(chosen, len(starts))
+    # The buckets of all signatures follow one another in one array.
+    first_buckets = first_ms // intervals_ms
+    bounds = np.append(0, np.cumsum(last_ms // intervals_ms - first_buckets + 1))
+    buckets = times_ms // intervals_ms[numbers] - first_buckets[numbers] + bounds[numbers]
+    counts = np.bincount(buckets).tolist()
+    own_counts = map(counts.__getitem__, map(slice, bounds.tolist(), bounds[1:].tolist()))
+    return map(_Trend, first_ms.tolist(), last_ms.tolist(), intervals_ms.tolist(), own_counts)

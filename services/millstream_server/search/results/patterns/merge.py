@@ -127,11 +127,13 @@ class PatternListing:
         return [scope.since_ms, max(scope.since_ms, min(end_ms, self._now_ms))]
 
     def _add(self, response: SearchSpanResponse) -> Steps[None]:
+        times_ms: list[int] = []
         for count in response.signatures.counts:
             tally = SignatureTally.from_proto(count)
             self._lines += tally.count
-            self.note_lines_at(tally.first_ms, tally.last_ms)
+            times_ms += tally.first_ms, tally.last_ms
             yield from self._table.add(Signature(count.level, count.text), tally)
+        self.note_lines_at(*times_ms)
 
     def _finish(self) -> Steps[None]:
         table = self._table

@@ -1,7 +1,5 @@
 """The figures for the lines of a signature or of a pattern. No I/O."""
 
-from collections.abc import Sequence
-
 from msgspec import Struct
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -14,7 +12,7 @@ class SignatureTally(Struct, frozen=True, gc=False):
     first_ms: int
     last_ms: int
     interval_ms: int
-    counts: Sequence[int]
+    counts: list[int]
     recent_count: int
     #: The fields of ``PatternExample``, in their order.
     example: tuple[str, int, int, str, str]
@@ -25,7 +23,7 @@ class SignatureTally(Struct, frozen=True, gc=False):
         line = count.example
         example = line.topic, line.partition, line.offset, line.text, line.service
         times_ms = count.first_ms, count.last_ms, count.interval_ms
-        return cls(*times_ms, list(count.counts), count.recent_count, example)
+        return cls(*times_ms, count.counts[:], count.recent_count, example)
 
     @property
     def count(self) -> int:
@@ -34,16 +32,28 @@ class SignatureTally(Struct, frozen=True, gc=False):
 
     def trend(self, first_ms: int, last_ms: int, interval_ms: int) -> list[int]:
         """Return the counts for a wider time range, in buckets that are at least as long."""
-        start = first_ms // interval_ms
-        counts = [0] * (last_ms // interval_ms - start + 1)
-        for bucket, count in enumerate(self.counts, self.first_ms // self.interval_ms):
-            counts[bucket * self.interval_ms // interval_ms - start] += count
-        return counts
+        before = self.first_ms // interval_ms - first_ms // interval_ms
+        after = last_ms // interval_ms - self.last_ms // interval_ms
+        return [0] * before + self._counts_in(interval_ms) + [0] * after
 
     def __add__(self, other: "SignatureTally") -> "SignatureTally":
         first_ms = min(self.first_ms, other.first_ms)
         last_ms, example = max((self.last_ms, self.example), (other.last_ms, other.example))
-        shortest_ms = max(self.interval_ms, other.interval_ms)
-        times_ms = first_ms, last_ms, interval_for(first_ms, last_ms, shortest_ms)
-        counts = list(map(int.__add__, self.trend(*times_ms), other.trend(*times_ms)))
-        return SignatureTally(*times_ms, counts, self.recent_count + other.recent_count, example)
+        interval_ms = interval_for(first_ms, last_ms, max(self.interval_ms, other.interval_ms))
+        counts = self.trend(first_ms, last_ms, interval_ms)
+        # The other tally usually comes from one scan, and covers few buckets.
+        start = other.first_ms // interval_ms - first_ms // interval_ms
+        for bucket, count in enumerate(other._counts_in(interval_ms), start):
+            counts[bucket] += count
+        recent_count = self.recent_count + other.recent_count
+        return SignatureTally(first_ms, last_ms, interval_ms, counts, recent_count, example)
+
+    def _counts_in(self, interval_ms: int) -> list[int]:
+        """Return the counts in buckets of this length, which is a multiple of the tally's own."""
+        if interval_ms == self.interval_ms:
+            return self.counts
+        factor = interval_ms // self.interval_ms
+        first_end = factor - self.first_ms // self.interval_ms % factor
+        starts = range(first_end, len(self.counts), factor)
+        later = [sum(self.counts[start : start + factor]) for start in starts]
+        return [sum(self.counts[:first_end]), *later]

@@ -1,5 +1,6 @@
 """Patterns from scans in memory: their queries, their limits and their changes."""
 
+import json
 from random import Random
 
 import pytest
@@ -7,9 +8,10 @@ import pytest
 from millstream.v1 import search_patterns_pb2 as pb
 from millstream.v1.search_service_pb2 import ListPatternsResponse
 from millstream_protocol.errors import ServiceError
-from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.patterns.signatures import signature_of
-from millstream_server.search.results.patterns.bulk_signatures import BulkSignatures
+from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
+from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.patterns.signatures import example_of, signature_of
+from millstream_server.search.results.patterns import collector
 from millstream_server.search.results.patterns.merge import PatternListing
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
@@ -116,17 +118,43 @@ async def test_queries_are_exact_for_every_format_whether_sealed_or_not(seed, tm
     await check_queries(sealed, result)
 
 
-def test_lines_that_are_decoded_in_bulk_get_their_own_signatures():
-    random, bulk = Random(1), BulkSignatures()
-    for _ in range(150):
-        values, headers = odd_lines(random, 40)
-        records = [
-            (0, 0, None, value, headers[at] if headers else ()) for at, value in enumerate(values)
+async def test_examples_show_the_message_the_status_and_the_service_of_their_lines():
+    random = Random(1)
+    values = [text.encode() for text in SAMPLE_TEXTS]
+    for service in (None, "null", ["web", "shop"], "shop", 7):
+        values += [
+            json.dumps(
+                {"msg": f"GET /{name(random)} HTTP/1.1", "service": service, "status": 7}
+            ).encode()
+            for _ in range(12)
         ]
-        found = sorted((row, signature) for signature, rows in bulk.groups(records) for row in rows)
-        assert found == list(
-            enumerate(signature_of(ParsedLine("", *record[2:])) for record in records)
-        )
+    headers = [random.choice(([], [("service", b"cart")])) for _ in values]
+    records = [(at, NOW_MS, None, value, headers[at]) for at, value in enumerate(values)]
+    request = SearchSpanRequest(topic="logs", end_offset=len(values), signatures={})
+    response = await UnsealedLog([stored_batch(records)]).search_chunk(None, request)
+    assert len(response.signatures.counts) > 60
+    for count in response.signatures.counts:
+        example = count.example
+        parsed = ParsedLine("", None, values[example.offset], headers[example.offset])
+        assert signature_of(parsed) == (count.level, count.text)
+        assert example.text == example_of(parsed)
+        assert example.service == (LineField("service").first_text(parsed) or "")
+
+
+@pytest.mark.parametrize("backwards", [False, True])
+async def test_a_scan_stops_at_the_last_signature_that_fits(backwards, monkeypatch):
+    monkeypatch.setattr(collector, "_SIGNATURES_MAX", 3)
+    texts = [b"a", b"a", b"b", b"c", b"a", b"d", b"e", b"e", b"e"]
+    records = [(at, NOW_MS + at, None, text, []) for at, text in enumerate(texts)]
+    request = SearchSpanRequest(end_offset=len(texts), signatures={}, newest_first=backwards)
+    response = await UnsealedLog([stored_batch(records)]).search_chunk(None, request)
+    found = {
+        count.text: (*count.counts, count.example.offset) for count in response.signatures.counts
+    }
+    if backwards:
+        assert found == {"e": (3, 8), "d": (1, 5), "a": (1, 4)}
+    else:
+        assert found == {"a": (3, 4), "b": (1, 2), "c": (1, 3)}
 
 
 @pytest.mark.parametrize("seed", range(10))

@@ -1,0 +1,156 @@
+"""Gives many lines the signatures that ``signature_of`` would give them.
+
+The bulk parser finds the level and the statement of each line, and ``shapes`` removes the values
+from the statements. For example, ``INFO order 4711 paid`` and ``{"msg":"order 12 paid"}`` both have
+the shape ``order 0 paid``. Only the first statement of each shape is masked, and only the first
+occurrence of a stack trace is read. The process remembers these results for later calls.
+"""
+
+from collections.abc import Hashable
+from itertools import repeat
+from typing import NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.logs.columns.lists import (
+    Objects,
+    containing,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.signatures.shapes import shapes_of
+from millstream_server.logs.columns.signatures.shown_chains import ShownChains
+from millstream_server.logs.columns.signatures.shown_columns import ShownColumns
+from millstream_server.logs.columns.table import Cells, Integers, group_rows
+from millstream_server.logs.line.formats.stack_traces import stack_trace_in
+from millstream_server.logs.line.levels import LEVEL, line_rank, rank_of
+from millstream_server.logs.patterns.masking import masked
+from millstream_server.logs.patterns.signatures import (
+    EMPTY_TEXT,
+    Signature,
+    level_of,
+    traced_in,
+    traced_text,
+)
+
+_KNOWN_BYTES_MAX = 8 << 20
+_ENTRY_BYTES = 250
+_NO_RANK = -1
+
+
+class LineSignatures(NamedTuple):
+    """The signatures of some lines."""
+
+    #: For each line, an index in ``distinct``.
+    codes: Integers
+    distinct: list[Signature]
+    #: For each line, the message with its reason. None for a stack trace or a missing message.
+    messages: Objects
+
+
+class _KnownTexts(dict[Hashable, str]):
+    """The texts of signatures. All are forgotten when they need too much memory."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._size_bytes = 0
+
+    def remember(self, key: Hashable, key_size: int, text: str) -> None:
+        if self._size_bytes > _KNOWN_BYTES_MAX:
+            self.clear()
+            self._size_bytes = 0
+        self[key] = text
+        self._size_bytes += _ENTRY_BYTES + key_size + len(text)
+
+
+# These are separate, so that a flood of unique stack traces does not displace the shapes.
+_BY_SHAPE = _KnownTexts()
+_BY_TRACE = _KnownTexts()
+
+
+def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignatures:
+    """Return the signature of each line. ``levels`` are the stored cells of ``level``, if there
+    are any. They save parsing the messages. The parser reads each line with an irregular cell."""
+    shown = ShownColumns(lines.raw, ShownChains(lines.raw) if levels else lines.layers)
+    traced_rows, traced_texts = _traced_texts(shown)
+    has_trace = np.zeros(len(lines), bool)
+    has_trace[traced_rows] = True
+    statement_codes, masked_texts = _masked_texts(shown.statements[~has_trace].tolist())
+    codes, texts = numbered([*masked_texts, *traced_texts], len(masked_texts) + len(traced_texts))
+    text_codes = np.zeros(len(lines), np.intp)
+    text_codes[~has_trace] = codes[statement_codes]
+    text_codes[traced_rows] = codes[len(masked_texts) :]
+    ranks = _ranks(lines, levels or lines.cells(LEVEL.name))
+    groups, examples = group_rows(len(lines), [ranks, text_codes])
+    names = {
+        rank: level_of(None if rank == _NO_RANK else rank) for rank in np.unique(ranks).tolist()
+    }
+    own_levels = map(names.__getitem__, ranks[examples].tolist())
+    own_texts = map(texts.__getitem__, text_codes[examples].tolist())
+    messages = shown.statements.copy()
+    messages[has_trace | shown.has_body] = None
+    return LineSignatures(groups, list(map(Signature, own_levels, own_texts)), messages)
+
+
+def _ranks(lines: ParsedLines, levels: Cells) -> Integers:
+    names = ["" if cell is IRREGULAR else as_readings(cell).value for cell in levels.distinct]
+    known = [rank_of(name or "") for name in names]
+    ranks = np.array([_NO_RANK if rank is None else rank for rank in known], np.intp)[levels.codes]
+    for row in np.flatnonzero(levels.irregular()).tolist():
+        rank, _ = line_rank(lines.raw.line(row), LEVEL)
+        ranks[row] = _NO_RANK if rank is None else rank
+    return ranks
+
+
+def _masked_texts(statements: list[str]) -> tuple[Integers, list[str]]:
+    """Return the index of each statement's masked text, and the texts."""
+    statement_codes, distinct = numbered(statements, len(statements))
+    shape_codes, shapes = shapes_of(distinct)
+    examples = np.zeros(len(shapes), np.intp)
+    examples[shape_codes] = np.arange(len(distinct))
+    texts = list(map(_BY_SHAPE.get, shapes, repeat("")))
+    for index in np.flatnonzero(~mask_of(texts)).tolist():
+        shape = shapes[index]
+        text = _BY_SHAPE.get(shape)  # The loop may have added it.
+        if text is None:
+            text = masked(distinct[examples.item(index)]) or EMPTY_TEXT
+            _BY_SHAPE.remember(shape, len(shape), text)
+        texts[index] = text
+    return shape_codes[statement_codes], texts
+
+
+def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
+    """Return the rows that have a stack trace with a frame, and the texts of their signatures."""
+    has_traced_message = _are_traces(shown.messages)
+    has_traced_reason = _are_traces(shown.reasons)
+    # The field `exception` needs no heading, but a frame is either indented or on another line.
+    may_have_frame = mask_of(shown.exceptions)
+    exceptions = shown.exceptions[may_have_frame].tolist()
+    is_indented = ~mask_of(map(str.startswith, exceptions, map(str.lstrip, exceptions)))
+    may_have_frame[may_have_frame] = is_indented | containing(exceptions, "\n")
+    rows = np.flatnonzero(has_traced_message | has_traced_reason | may_have_frame)
+    # A message or a reason without a stack trace does not matter, and often differs.
+    messages = np.where(has_traced_message[rows], shown.messages[rows], "")
+    reasons = np.where(has_traced_reason[rows], shown.reasons[rows], "")
+    codes, keys = numbered(zip(messages, shown.exceptions[rows], reasons, strict=True), len(rows))
+    texts = objects_of(map(_traced_text, keys), len(keys))[codes]
+    has_frame = mask_of(texts)
+    return rows[has_frame], texts[has_frame].tolist()
+
+
+def _are_traces(texts: Objects) -> Mask:
+    found = containing(texts.tolist(), "\n")
+    found[found] = mask_of(map(stack_trace_in, texts[found]))
+    return found
+
+
+def _traced_text(parts: tuple[str, str, str]) -> str:
+    """Return the text for a message, an exception and a reason, or "" if they have no frame."""
+    text = _BY_TRACE.get(parts)
+    if text is None:
+        text = traced_text(traced_in(*parts))
+        _BY_TRACE.remember(parts, sum(map(len, parts)), text)
+    return text

@@ -1,0 +1,57 @@
+"""Finds the layers of many lines, except for inner layers that are certainly not shown.
+
+``ERROR no stock: [main] WARN late`` shows its message as it was written, because the line has
+already stated its level. Looking for formats in such messages is a quarter of all parsing.
+"""
+
+import re
+from collections.abc import Sequence
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    containing,
+    identical_to,
+    mask_of,
+)
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
+from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.line.fields import FIELD_SIGNS
+from millstream_server.logs.line.levels import LEVEL, rank_of
+
+# After a level, only a whole line of JSON or logfmt is shown as a layer.
+_WHOLE_LINE_START = re.compile(r"\s*+\{|[\w.-]++=")
+_INVISIBLE = ("\x1b", "#033", "\ufeff")
+
+
+class ShownChains(LayerChains):
+    """Each chain begins with the line's ``shown_layers``."""
+
+    def _within(
+        self, outer: Sequence[LayerGroup], outer_texts: Objects
+    ) -> tuple[list[LayerGroup], Objects]:
+        return super()._within([group.only(~_is_last(group)) for group in outer], outer_texts)
+
+
+def _is_last(group: LayerGroup) -> Mask:
+    """Return layers within which no other is shown."""
+    if group.format.is_wrapper:
+        return np.zeros(len(group.rows), bool)
+    names = group.values(LEVEL.name)
+    is_last = are_texts(names)
+    codes, distinct = numbered(names[is_last].tolist(), int(is_last.sum()))
+    is_last[is_last] = ~identical_to(list(map(rank_of, distinct)), None)[codes]
+    if group.ranks is not None:
+        is_last |= ~identical_to(group.ranks, MISSING)
+    is_last &= mask_of(group.inner)
+    messages = group.inner[is_last].tolist()
+    may_be_line = containing(messages, FIELD_SIGNS)
+    signed = group.inner[is_last][may_be_line]
+    may_be_line[may_be_line] = mask_of(map(_WHOLE_LINE_START.match, signed))
+    is_last[is_last] = ~may_be_line & ~containing(messages, _INVISIBLE)
+    return is_last

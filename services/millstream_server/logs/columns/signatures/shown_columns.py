@@ -1,0 +1,206 @@
+"""Finds ``shown_parts`` for many lines.
+
+Most lines show all their layers, and have neither an exception nor a reason. For the others, the
+rules of precedence exist only in the parser, so this module asks it about one line of each
+*structure*. Lines have the same structure if they have the same formats, the same inputs for the
+level of each layer, and the same kinds of value wherever an exception or a reason may be.
+
+For example, ``{"msg":"failed","err":"no stock"}`` and ``{"msg":"gave up","err":"timeout"}`` have
+one structure. The parser shows that the first line's reason is its member ``err``, and the second
+line gets its own member.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+from itertools import combinations, repeat
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    containing,
+    identical_to,
+    mask_of,
+    objects_of,
+)
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
+from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.columns.parsing.parsed_lines import _layer_places
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.signatures.outlines import outlines_of
+from millstream_server.logs.columns.table import Integers, group_rows
+from millstream_server.logs.columns.texts import visible_texts
+from millstream_server.logs.line.core_fields import EXCEPTION
+from millstream_server.logs.line.fields import FIELD_SIGNS
+from millstream_server.logs.line.formats.stack_traces import stack_trace_in
+from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.patterns.signatures import REASON_SEPARATOR, REASONS, shown_parts
+
+_DETAIL_NAMES = [name for field in (EXCEPTION, *REASONS) for name in field.names]
+
+
+class ShownColumns:
+    """The fields of ``ShownParts``, each with an element for each line."""
+
+    def __init__(self, lines: RawLines, chains: LayerChains) -> None:
+        self._lines = lines
+        self._chains = chains
+        self._layer_counts = np.zeros(len(lines), np.intp)
+        for groups in chains.depths:
+            self._layer_counts[rows_in(groups)] += 1
+        self.exceptions: Objects = np.full(len(lines), "", object)
+        self.reasons: Objects = np.full(len(lines), "", object)
+        self.statements: Objects = np.full(len(lines), "", object)
+        self.has_body: Mask = np.zeros(len(lines), bool)
+        self._needs_parser = chains.is_unsure.copy()
+        detailed = self._ask_by_structure()
+        self.messages = self._read_messages()
+        self._add_reasons(detailed[~self.has_body[detailed]])
+        for row in np.flatnonzero(self._needs_parser).tolist():
+            self._ask(row)
+
+    def _ask(self, row: int) -> None:
+        parts = shown_parts(self._lines.line(row))
+        self.messages[row] = parts.message
+        self.exceptions[row] = parts.exception
+        self.reasons[row] = parts.reason
+        self.statements[row] = parts.statement
+        self.has_body[row] = parts.body is not None
+
+    def _ask_by_structure(self) -> Integers:
+        """Set the layer counts, exceptions and reasons of the lines for which they are not
+        obvious, and return those rows."""
+        lines = self._lines
+        chains = self._chains
+        may_hide_layers = self._may_hide_layers()
+        details = list(_detail_inputs(lines, chains))
+        has_details = [~identical_to(inputs, MISSING) for inputs in details]
+        is_asked = np.any([may_hide_layers, *has_details], axis=0)
+        rows = np.flatnonzero(is_asked & ~self._needs_parser)
+        if not len(rows):
+            return rows
+        details = [inputs[rows] for inputs in details]
+        # The first of these columns stands for a part that a line lacks.
+        texts = np.full((len(details) + 1, len(rows)), "", object)
+        for place, inputs in enumerate(details, 1):
+            texts[place] = np.where(are_texts(inputs), inputs, "")
+        keys = [
+            *(column[rows] for column in _layer_keys(chains, may_hide_layers)),
+            *map(_kinds, details),
+            *((left == right).view(np.int8) for left, right in combinations(texts[1:], 2)),
+        ]
+        structures, examples = group_rows(len(rows), keys)
+        layer_counts = np.zeros(len(examples), np.intp)
+        exception_places = np.zeros(len(examples), np.intp)
+        reason_places = np.zeros(len(examples), np.intp)
+        needs_parser = np.zeros(len(examples), bool)
+        for structure, example in enumerate(examples.tolist()):
+            parts = shown_parts(lines.line(rows.item(example)))
+            own_texts = texts[:, example].tolist()
+            layer_counts[structure] = parts.layer_count
+            if parts.exception in own_texts and parts.reason in own_texts:
+                exception_places[structure] = own_texts.index(parts.exception)
+                reason_places[structure] = own_texts.index(parts.reason)
+            else:  # The text is within an array.
+                needs_parser[structure] = True
+        self._needs_parser[rows] = needs_parser[structures]
+        indexes = np.arange(len(rows))
+        self._layer_counts[rows] = np.minimum(self._layer_counts[rows], layer_counts[structures])
+        self.exceptions[rows] = texts[exception_places[structures], indexes]
+        self.reasons[rows] = texts[reason_places[structures], indexes]
+        return rows
+
+    def _may_hide_layers(self) -> Mask:
+        """Return the lines with a layer within a program's own message."""
+        rows = np.zeros(len(self._lines), bool)
+        for layer_count, groups in enumerate(self._chains.depths, 1):
+            own = rows_in([group for group in groups if not group.format.is_wrapper])
+            rows[own] |= self._layer_counts[own] > layer_count
+        return rows
+
+    def _read_messages(self) -> Objects:
+        """Return the messages, and set the statements to them or else to the outlines."""
+        inner = self._chains.texts.copy()
+        for layer_count, groups in enumerate(self._chains.depths, 1):
+            for group in groups:
+                last = group.only(self._layer_counts[group.rows] == layer_count)
+                inner[last.rows] = last.inner
+                bodies = last.only(identical_to(last.inner, None))
+                if len(bodies.rows):
+                    inner[bodies.rows] = ""
+                    self.has_body[bodies.rows] = True
+                    self.statements[bodies.rows] = outlines_of(bodies)
+        messages, _ = visible_texts(inner)
+        self.statements = np.where(self.has_body, self.statements, messages)
+        return messages
+
+    def _add_reasons(self, rows: Integers) -> None:
+        divided = map(str.partition, self.exceptions[rows], repeat("\n"))
+        headings = objects_of(map(next, map(iter, divided)), len(rows))
+        reasons = np.where(mask_of(self.reasons[rows]), self.reasons[rows], headings)
+        parts = map(filter, repeat(None), zip(self.messages[rows], reasons, strict=True))
+        self.statements[rows] = objects_of(map(REASON_SEPARATOR.join, parts), len(rows))
+
+
+def _detail_inputs(lines: RawLines, chains: LayerChains) -> Iterator[Objects]:
+    """Yield the input of each line at each place that may have an exception or a reason."""
+    columns: dict[object, Objects] = defaultdict(partial(_missing, len(lines)))
+    for depth, groups in enumerate(chains.depths):
+        for group in groups:
+            # Groups share these columns, because the group is a part of the structure.
+            for number, (_, inputs) in enumerate(group.members.places(_DETAIL_NAMES)):
+                columns[depth, number][group.rows] = objects_of(inputs, len(inputs))[group.indexes]
+    yield from columns.values()
+    headers = lines.headers
+    for _, sets, values in headers.distinct.named(EXCEPTION.header_names):
+        texts = _missing(len(headers.distinct))
+        texts[sets] = [
+            MISSING if value is None else value.decode("utf-8", "replace") for value in values
+        ]
+        yield texts[headers.codes]
+
+
+def _missing(count: int) -> Objects:
+    return objects_of(repeat(MISSING), count)
+
+
+def _kinds(inputs: Objects) -> Integers:
+    """Return equal numbers for the inputs among which the parser chooses in the same way."""
+    kinds = inputs.copy()
+    kinds[mask_of(map(isinstance, inputs, repeat(str | int)))] = "number"
+    is_text = are_texts(inputs)
+    kinds[is_text] = np.where(mask_of(inputs[is_text]), "text", "empty")
+    multiline = np.flatnonzero(is_text)[containing(inputs[is_text].tolist(), "\n")]
+    kinds[multiline[mask_of(map(stack_trace_in, inputs[multiline]))]] = "stack trace"
+    codes, _ = numbered(kinds, len(kinds))
+    return codes
+
+
+def _layer_keys(chains: LayerChains, may_hide_layers: Mask) -> Iterator[Integers]:
+    """Yield columns in which lines are equal only if they show the same layers."""
+    columns: dict[object, Integers] = defaultdict(partial(np.zeros, len(may_hide_layers), np.intp))
+    for depth, groups in enumerate(chains.depths):
+        for group_number, group in enumerate(groups, 1):
+            columns[depth][group.rows] = group_number
+            is_doubtful = may_hide_layers[group.rows]
+            if is_doubtful.any():
+                doubtful = group.only(is_doubtful)
+                for number, codes in enumerate(_level_keys(doubtful)):
+                    columns[depth, number][doubtful.rows] = codes
+    yield from columns.values()
+
+
+def _level_keys(group: LayerGroup) -> Iterator[Integers]:
+    """Yield columns in which layers are equal only if ``shown_layers`` cannot tell them apart."""
+    has_message = mask_of(group.inner)
+    yield has_message.view(np.int8)
+    yield containing(np.where(has_message, group.inner, "").tolist(), FIELD_SIGNS).view(np.int8)
+    for _, inputs, indexes in _layer_places(group, LEVEL):
+        own = inputs if indexes is None else map(inputs.__getitem__, indexes.tolist())
+        codes, _ = numbered(own, len(group.rows))
+        yield codes
