@@ -5,6 +5,8 @@ A column is dictionary-encoded. For example, the levels INFO, INFO, ERROR are th
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import chain, compress, repeat
+from operator import attrgetter, is_
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -18,11 +20,14 @@ from millstream_server.logs.columns.cells import (
     MatchVerdict,
     as_readings,
 )
+from millstream_server.logs.columns.text_column import accepted_texts
+from millstream_server.logs.columns.text_tests import CellTest
 
 Integers = NDArray[np.integer[Any]]
 Floats = NDArray[np.float64]
 # Up to this many comparisons are faster than a lookup for each row.
 _COMPARISONS_MAX = 8
+_BULK_CELLS_MIN = 64
 
 
 class Cells(NamedTuple):
@@ -45,22 +50,52 @@ class Cells(NamedTuple):
 
     def irregular(self) -> Mask:
         """Return the rows whose lines must be parsed."""
-        return self._rows_with([cell is IRREGULAR for cell in self.distinct])
+        return self._rows_with(_identical(self.distinct, IRREGULAR))
 
     def test(self, accepts: Callable[[CellReadings], bool]) -> MatchVerdict:
         """Return the rows with an accepted cell."""
-        certain = self._rows_with(
-            [cell is not IRREGULAR and accepts(as_readings(cell)) for cell in self.distinct]
-        )
+        if isinstance(accepts, CellTest) and len(self.distinct) >= _BULK_CELLS_MIN:
+            is_accepted = _accepted_cells(self.distinct, accepts)
+        else:
+            is_accepted = np.array(
+                [cell is not IRREGULAR and accepts(as_readings(cell)) for cell in self.distinct],
+                bool,
+            )
+        certain = self._rows_with(is_accepted)
         return MatchVerdict(certain, certain | self.irregular())
 
-    def _rows_with(self, is_chosen: list[bool]) -> Mask:
-        if sum(is_chosen) > _COMPARISONS_MAX:
-            return np.array(is_chosen).take(self.codes)
+    def _rows_with(self, is_chosen: Mask) -> Mask:
+        if np.count_nonzero(is_chosen) > _COMPARISONS_MAX:
+            return is_chosen.take(self.codes)
         rows = np.zeros(len(self.codes), bool)
         for code in np.flatnonzero(is_chosen).tolist():
             rows |= self.codes == code
         return rows
+
+
+def _accepted_cells(cells: Sequence[Cell], test: CellTest) -> Mask:
+    """Test the texts of many cells in one call of the test's kernel."""
+    is_missing = _identical(cells, None)
+    is_general = _identical(list(map(type, cells)), CellReadings)
+    is_plain = ~(is_missing | is_general | _identical(cells, IRREGULAR))
+    texts: list[Any] = list(compress(cells, is_plain.tolist()))
+    general = list(compress(cells, is_general.tolist()))
+    owners = np.flatnonzero(is_general)
+    if test.is_for_value:
+        values = list(map(attrgetter("value"), general))
+        texts += map({None: ""}.get, values, values)
+    else:
+        readings = list(map(attrgetter("texts"), general))
+        texts += chain.from_iterable(readings)
+        owners = owners.repeat(np.fromiter(map(len, readings), np.intp, len(readings)))
+    owners = np.append(np.flatnonzero(is_plain), owners)
+    is_accepted = is_missing & test(as_readings(None))
+    is_accepted[owners[accepted_texts(test.text_test, texts)]] = True
+    return is_accepted
+
+
+def _identical(items: Sequence[object], wanted: object) -> Mask:
+    return np.frombuffer(bytearray(map(is_, items, repeat(wanted))), bool)
 
 
 class FieldTable(NamedTuple):

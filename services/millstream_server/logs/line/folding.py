@@ -6,8 +6,9 @@ Each character folds on its own, to at most three characters.
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from functools import cache
-from itertools import accumulate
+from itertools import accumulate, repeat
 
 _DOTTED_I = "\N{LATIN CAPITAL LETTER I WITH DOT ABOVE}"
 _DOTLESS_I = "\N{LATIN SMALL LETTER DOTLESS I}"
@@ -26,6 +27,13 @@ def fold(text: str) -> str:
     if text.isascii():
         return text.lower()
     return text.replace(_DOTTED_I, "i").replace(_DOTLESS_I, "i").casefold()
+
+
+def fold_all(texts: Iterable[str]) -> Iterator[str]:
+    """Yield ``fold`` of each text, with loops that run in C."""
+    for letter in (_DOTTED_I, _DOTLESS_I):
+        texts = map(str.replace, texts, repeat(letter), repeat("i"))
+    return map(str.casefold, texts)
 
 
 def unfolded(text: str, folded: str, piece: str) -> str:

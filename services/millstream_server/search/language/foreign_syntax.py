@@ -34,6 +34,10 @@ _MISTAKES = [
         ),
         (rf"{_FIELD}\s*+!=\s*+\([^\s()]*+\s", r"repeat the field, as in \1!=a \1!=b"),
         (rf"{_FIELD}\s*+=~", r"write \1~ instead of \1=~ for a regular expression"),
+        (
+            rf"{_FIELD}\s*+=<([^\s<>]{{1,60}})>",
+            r"write word=<\2> for a whole word, which may be in any field",
+        ),
         (rf"{_FIELD}\s*+=([<>])", r"write \1\2= instead of \1=\2"),
         (rf"{_FIELD}\s*+<>", r"write \1!= instead of \1<>"),
     )
@@ -83,6 +87,10 @@ _HABITS = [
         (
             r"([\w.@/-]{1,60}(?:->|>>|<<|<-(?![\d.]))[^\s()\"']{0,60})",
             r'\1 compares a field. To search for this text, put it in quotes: "\1".',
+        ),
+        (
+            r"(?:\\[b<]|word[(:])([\w.-]{1,60}+)(?:\\[b>]|\))?(?![^\s)])",
+            r"To find a whole word, write word=<\1>.",
         ),
         (r"\+[^\W\d]", "A line must match every term, so leave out the +."),
         (r"`[^`]++`", "Backticks are searched as text. Put a phrase in double quotes."),

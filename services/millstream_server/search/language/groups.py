@@ -7,6 +7,7 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 from collections.abc import Iterator
 
 from millstream_server.logs.columns.cells import CellReadings, CellTable, MatchVerdict
+from millstream_server.logs.columns.text_tests import CellTest, TextPattern, TextTest
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
 from millstream_server.search.language.requirements import Requirements
@@ -16,6 +17,8 @@ from millstream_server.search.language.values import (
     abbreviated,
     digest,
     is_abbreviated,
+    normalized,
+    pattern_of_equals,
     quoted_name,
     quoted_value,
 )
@@ -48,29 +51,41 @@ class InGroup:
     """``field===label``"""
 
     def __init__(self, field: LineField, label: str) -> None:
-        self._field = field
+        self.field = field
         rank = rank_of(label) if field.is_level else None
         self._label = label if rank is None else LEVELS[rank][0]
         self._digest = digest(self._label)
 
+    @property
+    def text_test(self) -> TextTest:
+        """The test of the value under which a line is counted."""
+        if is_abbreviated(self._label):
+            return TextTest(self._accepts)
+        # A value may itself be the abbreviation of the label.
+        regex = f"{pattern_of_equals(normalized(self._label)).regex}|…"
+        return TextTest(self._accepts, TextPattern(regex, is_for_folded=True, is_exact=False))
+
+    def _accepts(self, text: str) -> bool:
+        return digest(label_for(text)) == self._digest
+
     def matches(self, line: ParsedLine) -> bool:
-        return self._digest in map(digest, labels_of(self._field, line))
+        return self._digest in map(digest, labels_of(self.field, line))
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        return table.test(self._field.name, lambda cell: digest(label_of(cell)) == self._digest)
+        return table.test(self.field.name, CellTest(self.text_test, is_for_value=True))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return (text for text in self._field.shown_texts(line) if digest(text) == self._digest)
+        return (text for text in self.field.shown_texts(line) if digest(text) == self._digest)
 
     def required(self) -> Requirements:
-        if not self._label or self._field.is_level:
+        if not self._label or self.field.is_level:
             return ()
         if is_abbreviated(self._label):
-            return Exists(self._field).required()
-        return Equals(self._field, self._label).required()
+            return Exists(self.field).required()
+        return Equals(self.field, self._label).required()
 
     def conditions(self) -> Iterator[FieldCondition]:
-        yield FieldCondition(self._field, "text")
+        yield FieldCondition(self.field, "text")
 
 
 def label_for(text: str) -> str:

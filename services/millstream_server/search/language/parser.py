@@ -4,13 +4,15 @@
 
     query   = all { "OR" all }
     all     = unary { [ "AND" ] unary }
-    unary   = "NOT" unary | "(" query ")" | field operator value | list | JSON | value
+    unary   = "NOT" unary | "(" query ")" | field operator value | list | word | JSON | value
     list    = name "in" "(" value "," value { "," value } ")"
+    word    = "word=<" ( quoted | text up to ">" ) ">"
     field   = name | quoted
     value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
 
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
 A list and a piece of JSON can also be text from a line, so they find that text as well.
+Every earlier version rejects ``word=<``, so no node gives a whole word another meaning.
 """
 
 import operator
@@ -42,6 +44,7 @@ from millstream_server.search.language.terms import (
     MatchesWildcards,
     Not,
     Term,
+    WholeWords,
     Words,
 )
 from millstream_server.search.language.time_values import instant_in
@@ -65,6 +68,9 @@ _LIST = re.compile(
     rf"({_NAME.pattern})\s++(?:in|IN)\s*+"
     rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"
 )
+_WORD_START = re.compile(r"word=<")
+_BARE_WORD = re.compile(r"[^\s>*]*+")
+_WORD_END = re.compile(r">(?![^\s)])")
 _STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
 _QUOTES = "\"'"
 _COMPARISONS: dict[str, Comparison] = {
@@ -226,6 +232,8 @@ class _Parser:
                 f"a field name is missing before {found[1]}; to search for this text, quote it",
                 start,
             )
+        if self._take(_WORD_START):
+            return self._whole_words()
         problem = foreign_syntax.mistake_at(self._text, start)
         if problem:
             raise QueryError(problem, start)
@@ -262,6 +270,22 @@ class _Parser:
         elif (pasted := self._json_at(pieces[0], 0)) and pasted.end == len(pieces[0]):
             return AnyOf([self._members(pasted), Words(pieces)])
         return or_screen_text(Words(pieces), pieces)
+
+    def _whole_words(self) -> Term:
+        start = self._at
+        if start < len(self._text) and self._at_quote():
+            text = self._quoted()
+        else:
+            found = self._take(_BARE_WORD)
+            text = found[0] if found else ""
+        if not text or not self._take(_WORD_END):
+            raise QueryError(
+                "write a whole word as word=<502>, and quote a text with a space, * or >, as in "
+                'word=<"disk full">',
+                start,
+            )
+        self._note_blank([text])
+        return WholeWords(text)
 
     def _json_at(self, text: str, start: int) -> PastedJson | None:
         pasted = pasted_json_at(text, start)

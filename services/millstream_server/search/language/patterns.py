@@ -40,6 +40,7 @@ class Regex:
 
     def __init__(self, text: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
+        self.source = text
         self._compiled = _compile(text)
         is_understood = not _UNUSUAL.search(text) and text.count("(") <= _GROUPS_MAX
         self._text = text if is_understood else ""
@@ -57,6 +58,10 @@ class Regex:
         """False if the pattern finds nothing in any part of a text, wherever that part begins."""
         return self._unanchored.search(text.encode("utf-8", "replace")) is not None
 
+    def may_match_character(self, character: str) -> bool:
+        """False if no match contains this character."""
+        return self._any_character.search(character.encode("utf-8", "replace")) is not None
+
     def literals(self) -> _Literals:
         """Return the texts that every match contains in some letter case, the longest first."""
         best = sorted(_in_group(_TOKEN.finditer(self._text)), key=_shortest, reverse=True)
@@ -64,12 +69,27 @@ class Regex:
         return best[:1] + others
 
     @cached_property
+    def unanchored_source(self) -> str:
+        """The pattern of ``may_match_within``."""
+        return _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], self._text)
+
+    @cached_property
     def _unanchored(self) -> Any:
-        text = _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], self._text)
-        try:
-            return _compile(text)
-        except ValueError:  # Without its anchors, a pattern may need more memory.
-            return _compile("")
+        return _compile_or_match_all(self.unanchored_source)
+
+    @cached_property
+    def _any_character(self) -> Any:
+        tokens = _TOKEN.finditer(self._text)
+        classes = {token[0] for token in tokens if token.lastgroup in (None, "plain")} - {"|", ")"}
+        either = "|".join(sorted(classes))
+        return _compile_or_match_all(f"(?s:{either})|(?is:{either})")
+
+
+def _compile_or_match_all(text: str) -> Any:
+    try:
+        return _compile(text)
+    except ValueError:  # A pattern that is derived from another one may need more memory.
+        return _compile("")
 
 
 def _compile(text: str) -> Any:

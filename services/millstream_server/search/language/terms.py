@@ -4,17 +4,24 @@ The parser turns ``timeout NOT status=200`` into ``AllOf([Words, Not(Equals)])``
 each term in three ways, from the cheapest to the most exact. ``decide`` evaluates it on the columns
 of a sealed segment, ``required`` names the literals that the prefilter finds in raw bytes, and
 ``matches`` evaluates it on a parsed line. The first two may leave lines undecided, but they must
-never contradict ``matches``.
+never contradict ``matches``. Nor must ``scan/filtering``, which evaluates a term on many lines.
 """
 
 import operator
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from functools import reduce
+from functools import cached_property, reduce
 from typing import Any, Literal, NamedTuple, Protocol
 
 from millstream_server.logs.columns.cells import CellTable, Mask, MatchVerdict
+from millstream_server.logs.columns.text_tests import (
+    CellTest,
+    NumberBound,
+    TextPattern,
+    TextTest,
+    escaped,
+)
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.folding import fold, unfolded
 from millstream_server.logs.line.layers import MESSAGE
@@ -35,9 +42,14 @@ from millstream_server.search.language.requirements import (
     Requirements,
 )
 from millstream_server.search.language.time_values import bound_in, time_in
-from millstream_server.search.language.values import digest, normalized
+from millstream_server.search.language.values import digest, normalized, pattern_of_equals
 
 Kind = Literal["exists", "text", "number", "level"]
+#: The folded characters that continue a word, as ranges for a class of ``re`` or RE2. These include
+#: the alphabets up to Greek Extended. Chinese, Japanese and Thai have no spaces between words.
+WORD_CHARACTERS = "0-9a-z_\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u0dff\u0f00-\u1fff"
+# A double holds every integer up to this one.
+_EXACT_DOUBLE_MAX = 2**53
 
 
 class FieldCondition(NamedTuple):
@@ -73,88 +85,126 @@ class Words:
     """Text anywhere in a line. Its pieces must occur in this order, within one value."""
 
     def __init__(self, pieces: Sequence[str]) -> None:
-        self._pieces = [fold(piece) for piece in pieces]
+        self.pieces = [fold(piece) for piece in pieces]
+
+    def is_in(self, folded: str) -> bool:
+        """True if a folded text has the words."""
+        return _contains(folded, self.pieces)
 
     def matches(self, line: ParsedLine) -> bool:
-        is_in_text = any(_contains(fold(text), self._pieces) for text in line.texts())
+        is_in_text = any(self.is_in(fold(text)) for text in line.texts())
         return is_in_text or any(self._matched_labels(line))
 
     def decide(self, table: CellTable) -> MatchVerdict:
         return table.undecided()
 
     def _matched_labels(self, line: ParsedLine) -> Iterator[str]:
-        return (label for label in line.labels() if [fold(label)] == self._pieces)
+        return (label for label in line.labels() if [fold(label)] == self.pieces)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         yield from self._matched_labels(line)
         for text in line.texts():
             folded = fold(text)
-            if _contains(folded, self._pieces):
-                for piece in self._pieces:
+            if self.is_in(folded):
+                for piece in self.pieces:
                     yield unfolded(text, folded, piece)
 
     def required(self) -> Requirements:
-        return [[piece] for piece in self._pieces]
+        return [[piece] for piece in self.pieces]
 
     def conditions(self) -> Iterator[FieldCondition]:
         return iter(())
 
 
-class _FieldTerm:
+class WholeWords(Words):
+    """``word=<text>``, which finds the text unless it is a part of a longer word."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__([text])
+        [folded] = self.pieces
+        #: True if a character before the text could continue its first word.
+        self.has_word_at_start = has_word_character(folded[:1])
+        #: True if a character after the text could continue its last word.
+        self.has_word_at_end = has_word_character(folded[-1:])
+
+    @cached_property
+    def _pattern(self) -> re.Pattern[str]:
+        [folded] = self.pieces
+        # A pattern that begins with a literal is much faster than one that begins with a test.
+        pattern = re.escape(folded)
+        if self.has_word_at_start:
+            pattern += f"(?<![{WORD_CHARACTERS}].{{{len(folded)}}})"
+        if self.has_word_at_end:
+            pattern += f"(?![{WORD_CHARACTERS}])"
+        return re.compile(pattern, re.DOTALL)
+
+    def is_in(self, folded: str) -> bool:
+        return self._pattern.search(folded) is not None
+
+
+class FieldTerm:
     """A term that only a record with the field can match."""
 
     _kind: Kind = "text"
 
     def __init__(self, field: LineField) -> None:
-        self._field = field
+        self.field = field
 
     def _in_value(self) -> Requirements:
         return ()
 
     def required(self) -> Requirements:
-        if not self._field.is_in_record:
+        if not self.field.is_in_record:
             return ()
-        names = self._field.stored_names
+        names = self.field.stored_names
         if not names:
             return self._in_value()
-        return [*self._in_value(), [*names, *map(FormatLiteral, self._field.format_literals)]]
+        return [*self._in_value(), [*names, *map(FormatLiteral, self.field.format_literals)]]
 
     def conditions(self) -> Iterator[FieldCondition]:
-        yield FieldCondition(self._field, self._kind)
+        yield FieldCondition(self.field, self._kind)
 
 
-class _ValueTerm(_FieldTerm, ABC):
+class ValueTerm(FieldTerm, ABC):
     """Matches if it accepts any value of a field."""
 
     @abstractmethod
     def _accepts(self, text: str) -> bool: ...
 
+    def _kernel(self) -> TextPattern | NumberBound | None:
+        return None
+
+    @cached_property
+    def text_test(self) -> TextTest:
+        """The test of one value."""
+        return TextTest(self._accepts, self._kernel())
+
     def matches(self, line: ParsedLine) -> bool:
-        return any(map(self._accepts, self._field.texts(line)))
+        return any(map(self._accepts, self.field.texts(line)))
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        return table.test(self._field.name, lambda cell: any(map(self._accepts, cell.texts)))
+        return table.test(self.field.name, CellTest(self.text_test))
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(self._accepts, self._field.texts(line))
+        return filter(self._accepts, self.field.texts(line))
 
 
-class Exists(_FieldTerm):
+class Exists(FieldTerm):
     """``field=*``"""
 
     _kind = "exists"
 
     def matches(self, line: ParsedLine) -> bool:
-        return self._field.exists(line)
+        return self.field.exists(line)
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        return table.test(self._field.name, lambda cell: cell.exists)
+        return table.test(self.field.name, lambda cell: cell.exists)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
         return iter(())
 
 
-class Equals(_ValueTerm):
+class Equals(ValueTerm):
     """``field=value``"""
 
     def __init__(self, field: LineField, value: str) -> None:
@@ -164,11 +214,14 @@ class Equals(_ValueTerm):
     def _accepts(self, text: str) -> bool:
         return normalized(text) == self._value
 
+    def _kernel(self) -> TextPattern:
+        return pattern_of_equals(self._value)
+
     def _in_value(self) -> Requirements:
         return [[self._value, *scientific_parts(self._value)]]
 
 
-class EqualsTime(_ValueTerm):
+class EqualsTime(ValueTerm):
     """``field=2026-01-31T12:00:00Z``, which finds this time in any notation."""
 
     def __init__(self, field: LineField, value: str, times_ns: range) -> None:
@@ -181,7 +234,7 @@ class EqualsTime(_ValueTerm):
         return fold(text) == self._text if time_ns is None else time_ns in self._times_ns
 
 
-class EqualsAbbreviated(_ValueTerm):
+class EqualsAbbreviated(ValueTerm):
     """``field="start…[digest]…end"``, which is how a count names a long value."""
 
     def __init__(self, field: LineField, abbreviation: str) -> None:
@@ -192,7 +245,7 @@ class EqualsAbbreviated(_ValueTerm):
         return digest(text) == self._digest
 
 
-class MatchesWildcards(_ValueTerm):
+class MatchesWildcards(ValueTerm):
     """``field=value``, with a wildcard between the pieces of the value."""
 
     def __init__(self, field: LineField, pieces: Sequence[str]) -> None:
@@ -206,11 +259,14 @@ class MatchesWildcards(_ValueTerm):
             return False
         return text.endswith(last) and _contains(text[len(first) : len(text) - len(last)], middle)
 
+    def _kernel(self) -> TextPattern:
+        return TextPattern(f"(?s)^{'.*'.join(map(escaped, self._pieces))}$", is_for_folded=True)
+
     def _in_value(self) -> Requirements:
         return [[piece] for piece in self._pieces]
 
 
-class Compares(_ValueTerm):
+class Compares(ValueTerm):
     """``field<value`` and its relatives. They compare numbers, or else times, or else text."""
 
     def __init__(self, field: LineField, compare: Comparison, value: str) -> None:
@@ -229,19 +285,29 @@ class Compares(_ValueTerm):
         number = number_in(text)
         return number is not None and self._compare(number, self._number)
 
+    def _kernel(self) -> NumberBound | None:
+        if self._number is None or abs(self._number) > _EXACT_DOUBLE_MAX:
+            return None
+        return NumberBound(self._compare, self._number)
 
-class InStatusClass(_ValueTerm):
+
+class InStatusClass(ValueTerm):
     """``field=5xx``, which finds the numbers from 500 to 599 and the text itself."""
 
     def __init__(self, field: LineField, digit: str) -> None:
         super().__init__(field)
+        self._digit = digit
         self._pattern = re.compile(f"{digit}(?:[0-9][0-9]|xx)")
 
     def _accepts(self, text: str) -> bool:
         return self._pattern.fullmatch(normalized(text)) is not None
 
+    def _kernel(self) -> TextPattern:
+        regex = rf"^{self._digit}(?:(?:[0-9][0-9](?:\.0+)?|xx)$|[0-9.]*e)"
+        return TextPattern(regex, is_for_folded=True, is_exact=False)
 
-class ComparesLevel(_FieldTerm):
+
+class ComparesLevel(FieldTerm):
     """``level>=warning`` and its relatives, including ``level=warning``."""
 
     _kind = "level"
@@ -251,20 +317,20 @@ class ComparesLevel(_FieldTerm):
         self._ranks = {other for other in range(len(LEVELS)) if compare(other, rank)}
 
     def matches(self, line: ParsedLine) -> bool:
-        rank, _ = line_rank(line, self._field)
+        rank, _ = line_rank(line, self.field)
         return rank in self._ranks
 
     def decide(self, table: CellTable) -> MatchVerdict:
-        return table.test(self._field.name, lambda cell: rank_of(cell.value or "") in self._ranks)
+        return table.test(self.field.name, lambda cell: rank_of(cell.value or "") in self._ranks)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        rank, text = line_rank(line, self._field)
+        rank, text = line_rank(line, self.field)
         if text and rank in self._ranks:
             yield text
 
     def required(self) -> Requirements:
         literals: list[RequiredLiteral] = [name for rank in self._ranks for name in LEVELS[rank]]
-        if self._field.name != LEVEL.name:
+        if self.field.name != LEVEL.name:
             return [literals, *super().required()]
         for key, ranks in CODED_LEVELS.items():
             if numbers := frozenset(text for text, rank in ranks.items() if rank in self._ranks):
@@ -273,27 +339,30 @@ class ComparesLevel(_FieldTerm):
         return [[*literals, *of_formats]]
 
 
-class MatchesPattern(_ValueTerm):
+class MatchesPattern(ValueTerm):
     """``field~regex``"""
 
     def __init__(self, field: LineField, pattern: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
         super().__init__(field)
-        self._pattern = Regex(pattern)
+        self.regex = Regex(pattern)
         self._needs_inner_layers = field.name == MESSAGE or bool(field.format_literals)
 
     def _accepts(self, text: str) -> bool:
-        return self._pattern.first_match(text) is not None
+        return self.regex.first_match(text) is not None
+
+    def _kernel(self) -> TextPattern:
+        return TextPattern(self.regex.source)
 
     def matches(self, line: ParsedLine) -> bool:
-        around = self._field.enclosing_text(line) if self._needs_inner_layers else None
-        return (around is None or self._pattern.may_match_within(around)) and super().matches(line)
+        around = self.field.enclosing_text(line) if self._needs_inner_layers else None
+        return (around is None or self.regex.may_match_within(around)) and super().matches(line)
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return filter(None, map(self._pattern.first_match, self._field.texts(line)))
+        return filter(None, map(self.regex.first_match, self.field.texts(line)))
 
     def _in_value(self) -> Requirements:
-        return self._pattern.literals()
+        return self.regex.literals()
 
 
 class Not:
@@ -367,6 +436,11 @@ class AnyOf(_Combination):
         """Combine the first requirement of each term, which concerns a value if any does."""
         each = [term.required() for term in self.terms]
         return [[text for required in each for text in required[0]]] if all(each) else ()
+
+
+def has_word_character(folded: str) -> bool:
+    """True if a text has any of ``WORD_CHARACTERS``."""
+    return re.search(f"[{WORD_CHARACTERS}]", folded) is not None
 
 
 def _contains(text: str, pieces: Sequence[str]) -> bool:

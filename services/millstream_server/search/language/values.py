@@ -7,8 +7,9 @@ digest. It lets a count keep long values apart, and a query find them, in bounde
 import re
 from hashlib import blake2b
 
+from millstream_server.logs.columns.text_tests import TextPattern, escaped
 from millstream_server.logs.line.folding import fold
-from millstream_server.search.language.numbers import in_plain_notation
+from millstream_server.search.language.numbers import in_plain_notation, number_in
 
 #: An abbreviation has at most this many characters.
 ABBREVIATION_LENGTH = 200
@@ -23,6 +24,14 @@ def normalized(text: str) -> str:
     """Return a value without the differences that ``field=value`` ignores: letter case, and the
     notation of a number."""
     return in_plain_notation(fold(text))
+
+
+def pattern_of_equals(value: str) -> TextPattern:
+    """Return a pattern for the texts that become this value when they are normalized."""
+    if number_in(value) is None:
+        return TextPattern(f"^{escaped(value)}$", is_for_folded=True)
+    regex = rf"^(?:{escaped(value)}\.?0*|-?[0-9.]+e[-+]?[0-9]+)$"
+    return TextPattern(regex, is_for_folded=True, is_exact=False)
 
 
 def digest(text: str) -> str:

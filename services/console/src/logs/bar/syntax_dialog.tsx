@@ -3,6 +3,7 @@ import { Dialog } from "../../ui/dialog";
 const EXAMPLES = [
   ["timeout", "contain this text in any value"],
   ['"connection reset"', "contain this phrase"],
+  ["word=<502>", "contain this whole word"],
   ["service=shop", "have this value in the field"],
   ["service!=shop", "have another value, or lack the field"],
   ["service in (shop, cart)", "have one of these values"],
