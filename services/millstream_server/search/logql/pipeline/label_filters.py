@@ -3,13 +3,14 @@
 import operator
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from millstream_server.search.language.patterns import Regex
 from millstream_server.search.logql.pipeline.processed import Filter, ProcessedLine
 from millstream_server.search.logql.syntax.tree import Comparison, LabelFilter, Matcher
 from millstream_server.search.logql.syntax.units import convert
 
-_COMPARISONS: dict[str, Callable[[float, float], bool]] = {
+COMPARISONS: dict[str, Callable[[Any, Any], Any]] = {
     "==": operator.eq,
     "!=": operator.ne,
     "<": operator.lt,
@@ -43,6 +44,11 @@ def filter_for(condition: LabelFilter) -> Filter:
     return lambda line: combine(passes(line) for passes in filters)
 
 
+def conversion_error(comparison: Comparison) -> tuple[str, str]:
+    """Return the kind and the details of the error for a value that cannot be converted."""
+    return "LabelFilterErr", f"cannot convert {comparison.name} to {comparison.unit}"
+
+
 def _compares(comparison: Comparison, line: ProcessedLine) -> bool:
     """A line whose value cannot be converted passes with an error."""
     text = line.get(comparison.name)
@@ -50,6 +56,6 @@ def _compares(comparison: Comparison, line: ProcessedLine) -> bool:
         return False
     number = convert(text, comparison.unit)
     if number is None:
-        line.fail("LabelFilterErr", f"cannot convert {comparison.name} to {comparison.unit}")
+        line.fail(*conversion_error(comparison))
         return True
-    return _COMPARISONS[comparison.operator](number, comparison.value)
+    return bool(COMPARISONS[comparison.operator](number, comparison.value))

@@ -22,10 +22,10 @@ from millstream_server.search.logql.syntax.tree import Json, Logfmt
 
 _JSON_ERROR = "JSONParserErr"
 _PACKED_LINE = "_entry"
-# Each name repeats the keys around it, so the names can be far larger than their line.
-_NAMES_LENGTH_MAX = 1 << 20
-# A line of this length cannot reach that limit, and its keys are small enough to be cached.
-_SHORT_LENGTH_MAX = 2048
+#: Each name repeats the keys around it, so the names can be far larger than their line.
+NAMES_LENGTH_MAX = 1 << 20
+#: A line of this length cannot reach that limit, and its keys are small enough to be cached.
+SHORT_LENGTH_MAX = 2048
 # A key with an optional value, or else a malformed word.
 _LOGFMT_WORD = re.compile(
     rf'([^\0- ="]++)(?:=(?:("{QUOTED}")|([^\0- ="]*+)))?+(?![^\0- ])|[^\0- ]++', re.DOTALL
@@ -39,7 +39,7 @@ def extract_json(stage: Json, needed: Needed, line: ProcessedLine) -> None:
     """Run ``| json``."""
     if not stage.extractions:
         members = _members(line)
-        if needed is not None and len(line.text) <= _SHORT_LENGTH_MAX:
+        if needed is not None and len(line.text) <= SHORT_LENGTH_MAX:
             members = {key: members[key] for key in _keys_for(needed, tuple(members))}
         _flatten(members, line)
         return
@@ -51,7 +51,13 @@ def extract_json(stage: Json, needed: Needed, line: ProcessedLine) -> None:
             if value := _value_at(document, path):
                 line.extract(name, value)
     except (ValueError, RecursionError):
-        line.fail(_JSON_ERROR, "the line is not a JSON object or array")
+        line.fail(*json_error(stage))
+
+
+def json_error(stage: Json) -> tuple[str, str]:
+    """Return the kind and the details of the error for a line that is not JSON."""
+    expected = "object or array" if stage.extractions else "object"
+    return _JSON_ERROR, f"the line is not a JSON {expected}"
 
 
 def unpack(line: ProcessedLine) -> None:
@@ -66,7 +72,7 @@ def unpack(line: ProcessedLine) -> None:
 def extract_logfmt(stage: Logfmt, line: ProcessedLine) -> None:
     """Run ``| logfmt``."""
     for key, quoted, bare in _LOGFMT_WORD.findall(line.text):
-        value = _unquoted(quoted) if quoted else bare
+        value = unquoted(quoted) if quoted else bare
         if not key or value is None:
             if stage.strict:
                 line.fail("LogfmtParserErr", "the line has a malformed pair")
@@ -86,7 +92,7 @@ def _members(line: ProcessedLine) -> dict[str, Any]:
         members = parse_object(line.text)
         if members is not None:
             return members
-    line.fail(_JSON_ERROR, "the line is not a JSON object")
+    line.fail(*json_error(Json()))
     return {}
 
 
@@ -106,7 +112,7 @@ def _flatten(members: dict[str, Any], line: ProcessedLine) -> None:
             name = prefix + key
             value = found[0] if type(found) is RepeatedValues else found
             names_length += len(name)
-            if names_length > _NAMES_LENGTH_MAX:
+            if names_length > NAMES_LENGTH_MAX:
                 line.fail(_JSON_ERROR, "the line has too many fields; name the ones to extract")
                 return
             if type(value) is dict:
@@ -132,10 +138,11 @@ def _value_at(value: msgspec.Raw, path: tuple[str | int, ...]) -> str | None:
     text = bytes(value).decode()
     if text == "null":
         return None
-    return _unquoted(text) if text[0] == '"' else text
+    return unquoted(text) if text[0] == '"' else text
 
 
-def _unquoted(literal: str) -> str | None:
+def unquoted(literal: str) -> str | None:
+    """Return the content of a JSON string, or None if it has an invalid escape."""
     try:
         return without_surrogates(_decode_string(literal)) if "\\" in literal else literal[1:-1]
     except ValueError:

@@ -47,8 +47,9 @@ class Pipeline:
 
     def __init__(self, query: tree.LogQuery, reads: Iterable[str] | None = None) -> None:
         self.query = query
-        self._matchers = [matcher for matcher in query.matchers if not _selects_all(matcher)]
-        self._selector = [(matcher.name, acceptor_for(matcher)) for matcher in self._matchers]
+        #: The matchers of the selector that can exclude a line.
+        self.matchers = [matcher for matcher in query.matchers if not _selects_all(matcher)]
+        self._selector = [(matcher.name, acceptor_for(matcher)) for matcher in self.matchers]
         self._present = {
             *_ALWAYS_PRESENT,
             *(name for name, accepts in self._selector if not accepts("")),
@@ -57,15 +58,19 @@ class Pipeline:
         self.changes_text = False
         #: True if a stage may leave a line with an error.
         self.may_fail = False
-        # Filters of the stored text run first, because they need no labels.
-        self._text_filters: list[Callable[[str], bool]] = []
-        self._stages: list[tree.Stage] = []
+        #: The filters of the stored text. They run first, because they need no labels.
+        self.line_filters: list[tree.LineFilter] = []
+        #: The other stages that have an effect.
+        self.stages: list[tree.Stage] = []
         for stage in query.stages:
             if not _accepts_all(stage):
                 self._add(stage)
+        #: True if one of ``stages`` can exclude a line.
+        self.has_later_filters = any(map(_is_filter, self.stages))
+        self._text_filters = list(map(text_filter_for, self.line_filters))
         self._needed = None if reads is None else self._needed_for(reads)
-        self._functions = [function_for(stage, self._needed) for stage in self._stages]
-        self._matches_by_processing = reads is not None or any(map(_is_filter, self._stages))
+        self._functions = [function_for(stage, self._needed) for stage in self.stages]
+        self._matches_by_processing = reads is not None or self.has_later_filters
         tests = list(self._tests_of_cells())
         self._cell_tests = [test for test in tests if test is not None]
         self._cells_suffice = all(tests) and not self._text_filters
@@ -73,7 +78,7 @@ class Pipeline:
 
     def keeps(self, name: str) -> bool:
         """True if no stage can add, change or remove a label."""
-        return self._is_kept(name, self._stages)
+        return self._is_kept(name, self.stages)
 
     def process(self, line: ParsedLine) -> ProcessedLine | None:
         """Return a line after all stages, or None if it is filtered out."""
@@ -107,18 +112,16 @@ class Pipeline:
             has_renamed |= isinstance(stage, tree.LabelFormat)
             if isinstance(stage, tree.LineFilter) or not has_renamed:
                 usable.append(stage)
-        return [
-            literals for stage in (*usable, *self._matchers) for literals in literals_for(stage)
-        ]
+        return [literals for stage in (*usable, *self.matchers) for literals in literals_for(stage)]
 
     def conditions(self) -> Iterator[FieldCondition]:
         return (FieldCondition(LineField(field), "text") for field, _ in self._cell_tests)
 
     def _add(self, stage: tree.Stage) -> None:
         if isinstance(stage, tree.LineFilter) and not self.changes_text:
-            self._text_filters.append(text_filter_for(stage))
+            self.line_filters.append(stage)
             return
-        self._stages.append(stage)
+        self.stages.append(stage)
         self.changes_text |= isinstance(stage, tree.Unpack)
         clears_errors = stage == tree.Matcher(ERROR, "=", "") or (
             isinstance(stage, tree.Drop) and ERROR in stage.labels
@@ -127,7 +130,7 @@ class Pipeline:
 
     def _needed_for(self, reads: Iterable[str]) -> Needed:
         names = {*reads, ERROR, ERROR_DETAILS}
-        names.update(*map(names_read, (*self._matchers, *self._stages)))
+        names.update(*map(names_read, (*self.matchers, *self.stages)))
         # Such a label depends on the labels whose names it had to avoid.
         return None if any(name.endswith(streams.EXTRACTED) for name in names) else frozenset(names)
 
@@ -136,17 +139,17 @@ class Pipeline:
 
     def _tests_of_cells(self) -> Iterator[tuple[str, Callable[[CellReadings], bool]] | None]:
         """Yield a field and the test of its cells for each filter, or None if it needs the line."""
-        for matcher in self._matchers:
+        for matcher in self.matchers:
             test = partial(_passes, filter_for(matcher), matcher.name)
             yield (
                 None if matcher.name == streams.TOPIC else (streams.label_field(matcher.name), test)
             )
-        for index, stage in enumerate(self._stages):
+        for index, stage in enumerate(self.stages):
             if isinstance(stage, tree.LineFilter):
                 yield None
             elif isinstance(stage, tree.LabelFilter):
                 name, *others = names_read(stage)
-                if others or name == streams.TOPIC or not self._is_kept(name, self._stages[:index]):
+                if others or name == streams.TOPIC or not self._is_kept(name, self.stages[:index]):
                     yield None
                 else:
                     field = streams.label_field(name, or_metadata=True)

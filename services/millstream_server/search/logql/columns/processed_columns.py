@@ -1,0 +1,219 @@
+"""The labels of many lines, as the stages of a pipeline change them.
+
+Each label that a query reads is one array of texts. For ``| json | status >= 500``, the first stage
+fills the array of ``status`` wherever the stream and the metadata leave it empty, and the second
+stage removes lines from ``is_kept``. No other label is extracted.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import cached_property, partial
+from itertools import compress
+
+import msgspec
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
+from millstream_server.logs.columns.table import Cells, Floats
+from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
+from millstream_server.logs.columns.text_tests import TextPattern, TextTest
+from millstream_server.logs.line import streams
+from millstream_server.search.logql.columns.json_labels import JsonLabels
+from millstream_server.search.logql.columns.label_values import LabelValues
+from millstream_server.search.logql.columns.logfmt_labels import logfmt_values
+from millstream_server.search.logql.pipeline.label_filters import (
+    COMPARISONS,
+    acceptor_for,
+    conversion_error,
+)
+from millstream_server.search.logql.pipeline.parsers import json_error
+from millstream_server.search.logql.pipeline.pipeline import Pipeline
+from millstream_server.search.logql.pipeline.processed import ERROR, ERROR_DETAILS
+from millstream_server.search.logql.pipeline.stages import names_read
+from millstream_server.search.logql.syntax import tree
+from millstream_server.search.logql.syntax.units import convert
+
+
+class LineColumns(msgspec.Struct, frozen=True):
+    """The lines on which a pipeline runs. Each function is called only if a stage needs it."""
+
+    count: int
+    topic: str
+    read_texts: Callable[[], TextColumn]
+    #: Returns the cells of a ``label_field``.
+    read_cells: Callable[[str], Cells]
+
+    def label(self, name: str, *, or_metadata: bool) -> LabelValues:
+        """Return a label as it is stored."""
+        if name == streams.TOPIC:
+            return LabelValues(np.full(self.count, self.topic, object), np.zeros(self.count, bool))
+        cells = self.read_cells(streams.label_field(name, or_metadata=or_metadata))
+        texts = (
+            "" if cell is IRREGULAR else as_readings(cell).value or "" for cell in cells.distinct
+        )
+        return LabelValues(objects_of(texts, len(cells.distinct))[cells.codes], cells.irregular())
+
+
+def processed_columns(
+    pipeline: Pipeline, lines: LineColumns, reads: Iterable[str] = (), among: "Mask | None" = None
+) -> "ProcessedColumns | None":
+    """Run the stages after the selector and the line filters, for the labels that the stages and
+    the caller read. Returns None if the pipeline can only run line by line."""
+    names = {*reads, ERROR, ERROR_DETAILS}.union(*map(names_read, pipeline.stages))
+    is_strict = any(isinstance(stage, tree.Logfmt) and stage.strict for stage in pipeline.stages)
+    has_renamed = any(name.endswith(streams.EXTRACTED) for name in names)
+    if pipeline.changes_text or is_strict or has_renamed:
+        return None
+    columns = ProcessedColumns(lines, sorted(names))
+    if among is not None:
+        columns.is_kept &= among
+    for stage in pipeline.stages:
+        columns.run(stage)
+    return columns
+
+
+class ProcessedColumns:
+    """Like a ``ProcessedLine`` for each line."""
+
+    def __init__(self, lines: LineColumns, names: list[str]) -> None:
+        self._lines = lines
+        self._names = names
+        self._labels: dict[str, Objects] = {}
+        #: The lines that have passed all filters so far.
+        self.is_kept = np.ones(lines.count, bool)
+        #: The lines about which this object says nothing.
+        self.is_unsure = np.zeros(lines.count, bool)
+
+    def get(self, name: str) -> Objects:
+        """Return the values of a label, which are empty where the label is missing."""
+        if name not in self._labels:
+            self._labels[name], is_unsure = self._lines.label(name, or_metadata=True)
+            self.is_unsure |= is_unsure & self.is_kept
+        return self._labels[name]
+
+    def fail(self, rows: Mask, kind: str, details: str) -> None:
+        """Record the error of a stage, except in lines for which an earlier stage has failed."""
+        if rows.any():
+            is_first = rows & ~mask_of(self.get(ERROR))
+            self.get(ERROR)[is_first] = kind
+            self.get(ERROR_DETAILS)[is_first] = details
+
+    def numbers(self, name: str, unit: tree.Unit, among: Mask) -> tuple[Floats, Mask]:
+        """Convert a label that some lines have. Returns the numbers, and which are valid."""
+        texts = self.get(name)[among].tolist()
+        found = TextColumn.of(texts).decimals() if unit == "number" else np.full(len(texts), np.nan)
+        is_other = np.isnan(found)
+        others = list(compress(texts, is_other.tolist()))
+        converted = {text: convert(text, unit) for text in set(others)}
+        results = list(map(converted.__getitem__, others))
+        found[is_other] = np.array(results, np.float64)
+        numbers = np.zeros(len(among))
+        numbers[among] = found
+        is_number = among.copy()
+        is_number[np.flatnonzero(among)[is_other]] = ~identical_to(results, None)
+        return numbers, is_number
+
+    def run(self, stage: tree.Stage) -> None:
+        """Run one stage."""
+        match stage:
+            case tree.Json():
+                self._parse_json(stage)
+            case tree.Logfmt():
+                self._parse_logfmt(stage)
+            case tree.LabelFormat():
+                self._rename(stage)
+            case tree.Drop():
+                self._drop(stage)
+            case tree.Keep():
+                self._keep(stage)
+            case tree.Matcher() | tree.Comparison() | tree.Junction():
+                self.is_kept = self._passing(stage, self.is_kept)
+            case _:
+                raise AssertionError(f"{stage} cannot run on columns")
+
+    @cached_property
+    def _texts(self) -> TextColumn:
+        return self._lines.read_texts()
+
+    def _parse_json(self, stage: tree.Json) -> None:
+        rows = np.flatnonzero(self.is_kept)
+        labels = JsonLabels(stage, self._texts.only(self.is_kept))
+        self.is_unsure[rows[labels.is_unsure]] = True
+        self._extract(labels.values)
+        has_failed = self.is_kept.copy()
+        has_failed[rows] = labels.has_failed
+        self.fail(has_failed, *json_error(stage))
+
+    def _parse_logfmt(self, stage: tree.Logfmt) -> None:
+        self._extract(partial(logfmt_values, stage, self._texts.only(self.is_kept)))
+
+    def _extract(self, values_of: Callable[[str], LabelValues]) -> None:
+        """Fill the labels that the kept lines lack."""
+        rows = np.flatnonzero(self.is_kept)
+        for name in self._names:
+            texts = self.get(name)
+            is_missing = ~mask_of(texts[rows])
+            if is_missing.any():
+                found = values_of(name)
+                texts[rows[is_missing]] = found.texts[is_missing]
+                self.is_unsure[rows[is_missing & found.is_unsure]] = True
+
+    def _rename(self, stage: tree.LabelFormat) -> None:
+        for new, old in stage.renames:
+            has_value = mask_of(self.get(old))
+            texts = self.get(old)[has_value]
+            self.get(old)[has_value] = ""
+            self.get(new)[has_value] = texts
+
+    def _drop(self, stage: tree.Drop) -> None:
+        selected = {name: self._selected(stage, name) for name in self._names}
+        selected[ERROR_DETAILS] |= selected[ERROR]
+        for name, rows in selected.items():
+            self.get(name)[rows] = ""
+
+    def _keep(self, stage: tree.Keep) -> None:
+        for name in self._names:
+            if name not in (ERROR, ERROR_DETAILS):
+                self.get(name)[~self._selected(stage, name)] = ""
+
+    def _selected(self, stage: tree.Drop | tree.Keep, name: str) -> Mask:
+        rows = np.full(self._lines.count, name in stage.labels)
+        for label in stage.labels:
+            if isinstance(label, tree.Matcher) and label.name == name:
+                rows |= accepted_values(label, self.get(name))
+        return rows
+
+    def _passing(self, condition: tree.LabelFilter, among: Mask) -> Mask:
+        """Return those of some lines that pass. Only these lines may get an error."""
+        if isinstance(condition, tree.Comparison):
+            return self._comparing(condition, among)
+        if isinstance(condition, tree.Matcher):
+            passes = among.copy()
+            passes[among] = accepted_values(condition, self.get(condition.name)[among])
+            return passes
+        if condition.operator == "and":
+            for part in condition.filters:
+                among = self._passing(part, among)
+            return among
+        passes = np.zeros(len(among), bool)
+        for part in condition.filters:
+            passes |= self._passing(part, among & ~passes)
+        return passes
+
+    def _comparing(self, comparison: tree.Comparison, among: Mask) -> Mask:
+        has_label = among & mask_of(self.get(comparison.name))
+        numbers, is_number = self.numbers(comparison.name, comparison.unit, has_label)
+        self.fail(has_label & ~is_number, *conversion_error(comparison))
+        passes: Mask = COMPARISONS[comparison.operator](numbers, comparison.value)
+        return has_label & (passes | ~is_number)
+
+
+def accepted_values(matcher: tree.Matcher, values: Objects) -> Mask:
+    """Return the values of a label that a matcher accepts."""
+    if matcher.operator in ("=", "!="):
+        found: Mask = np.equal(values, np.array(matcher.value, object))
+    else:
+        accepts = acceptor_for(tree.Matcher(matcher.name, "=~", matcher.value))
+        kernel = TextPattern(f"^(?s:{matcher.value})$")
+        found = accepted_texts(TextTest(accepts, kernel), values.tolist())
+    return ~found if matcher.operator.startswith("!") else found

@@ -1,0 +1,160 @@
+"""Decides the conditions on fields.
+
+Take ``service=shop``. A line with that header matches, and a line without it cannot match unless
+its bytes spell ``shop``. Only the remaining lines are parsed, and their cells decide. The message
+and other long values have no cells, so ``field_texts`` tests their texts.
+"""
+
+import re
+from functools import partial
+from itertools import islice
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import nulls_of
+from millstream_server.logs.columns.cells import Mask, MatchVerdict
+from millstream_server.logs.columns.parsing.parsed_lines import has_cells
+from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
+from millstream_server.logs.columns.text_tests import CellTest, TextTest
+from millstream_server.logs.line.fields import ZERO_IDS, ParsedLine
+from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.search.language.groups import InGroup
+from millstream_server.search.language.pasted_json import HasMember
+from millstream_server.search.language.terms import Exists, FieldTerm, MatchesPattern, ValueTerm
+from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
+from millstream_server.search.scan.filtering.line_block import LineBlock
+
+Condition = FieldTerm | InGroup
+
+_KEY = "key"
+# Each set of required literals costs a pass over the lines.
+_LITERAL_SETS_MAX = 3
+_ANY_TEXT = TextTest(re.compile("").match)
+
+
+def condition_by_bytes(term: Condition, block: LineBlock) -> MatchVerdict:
+    """Decide the lines whose topic, key, headers or spelling suffice."""
+    if not term.field.is_in_record:
+        matches = np.full(len(block), term.matches(ParsedLine(block.topic, None, None, ())))
+        return MatchVerdict(matches, matches | isinstance(term, HasMember))
+    in_envelope = _in_envelope(term, block)
+    known = MatchVerdict(in_envelope.certain, np.ones(len(block), bool))
+    certain, possible = block.refined(known, partial(_by_spelling, term))
+    return MatchVerdict(certain, possible | in_envelope.possible)
+
+
+def condition_by_parsing(term: Condition, block: LineBlock) -> MatchVerdict:
+    """Decide lines that ``condition_by_bytes`` has left open."""
+    name = term.field.name
+    table = block.lines.table([name])
+    if isinstance(term, HasMember):
+        certain = table.test(name, CellTest(term.text_test)).certain
+        return MatchVerdict(certain, np.ones(len(block), bool))
+    if isinstance(term, InGroup) and name == MESSAGE:
+        return _by_shown_messages(term, block)
+    by_cells = term.decide(table)
+    is_open = by_cells.possible & ~by_cells.certain
+    test = _sufficient_test(term)
+    has_too_many_places = term.field.is_only_found_by_name and not has_cells(name)
+    if test is None or has_too_many_places or not is_open.any():
+        return by_cells
+    headers = block.headers
+    # A cell is irregular only if the field has a value.
+    has_value = ~headers.lines_with(headers.named(term.field.header_names)) & has_cells(name)
+    lines = block.lines
+    certain, possible = verdict_on_texts(
+        lines, term.field, test, wanted=is_open, has_value=has_value
+    )
+    if isinstance(term, Exists) and (is_open & ~certain).any():
+        is_open &= ~certain
+        found = verdict_on_texts(lines, term.field, _ANY_TEXT, wanted=is_open, has_value=has_value)
+        possible = found.possible
+    possible |= _in_envelope(term, block).possible
+    return MatchVerdict(by_cells.certain | certain, by_cells.possible & possible)
+
+
+def _sufficient_test(term: Condition) -> TextTest | None:
+    """Return a test such that a line matches if the field has an accepted text."""
+    if isinstance(term, Exists):
+        absent = ZERO_IDS.get(term.field.name, "null")
+        return TextTest(re.compile(rf"(?!(?:null|{absent})\Z)").match)
+    return term.text_test if isinstance(term, ValueTerm) else None
+
+
+def _in_envelope(term: Condition, block: LineBlock) -> MatchVerdict:
+    """Return the lines that match because of their key or headers, and those that may."""
+    field = term.field
+    test = _sufficient_test(term)
+    headers = block.headers
+    is_named = headers.named(field.header_names)
+    certain, possible = _among_values(term, test, headers.values, is_named)
+    # The line's own value hides a header that has only an alias as its name.
+    certain &= headers.named([field.name.removeprefix("headers.")])
+    verdict = MatchVerdict(headers.lines_with(certain), headers.lines_with(possible))
+    if field.name != _KEY:
+        return verdict
+    is_null = nulls_of(block.keys)
+    has_key = np.ones(len(block), bool) if is_null is None else ~is_null
+    in_keys = _among_values(term, test, TextColumn.decoded(block.keys), has_key)
+    return MatchVerdict(verdict.certain | in_keys.certain, verdict.possible | in_keys.possible)
+
+
+def _among_values(
+    term: Condition, test: TextTest | None, values: TextColumn, among: Mask
+) -> MatchVerdict:
+    certain = np.zeros(len(values), bool)
+    if test is not None and among.any():
+        certain[among] = values.only(among).accepted_by(test)
+    if not isinstance(term, ValueTerm):
+        return MatchVerdict(certain, among)
+    # The parser may also read a value without its final line break.
+    return MatchVerdict(certain, certain | (among & values.ending_with(b"\n")))
+
+
+def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
+    """Decide as if the lines had neither keys nor headers."""
+    known = block.undecided()
+    if isinstance(term, MatchesPattern):
+        known = known._replace(possible=_may_match_pattern(term, block))
+    for literals in islice(term.required(), _LITERAL_SETS_MAX):
+        texts = [literal for literal in literals if isinstance(literal, str)]
+        if len(texts) == len(literals) and all(texts):
+            known = block.refined(known, partial(_by_literals, texts))
+    if term.field.name == MESSAGE:
+        known = block.refined(known, partial(_by_whole_text, term))
+    return known
+
+
+def _by_literals(literals: list[str], block: LineBlock) -> MatchVerdict:
+    return block.undecided()._replace(possible=block.spelled.may_contain_any(literals))
+
+
+def _may_match_pattern(term: MatchesPattern, block: LineBlock) -> Mask:
+    try:
+        is_spelled = block.spelled.spelling(term.regex.unanchored_source, is_for_folded=False)
+    except pa.ArrowInvalid:
+        return np.ones(len(block), bool)
+    return is_spelled | block.spelled.may_hide(term.regex.may_match_character)
+
+
+def _by_whole_text(term: Condition, block: LineBlock) -> MatchVerdict:
+    """The whole of a line that is not JSON is one of its messages."""
+    certain, possible = block.undecided()
+    spelled = block.spelled
+    is_text = ~spelled.may_be_object
+    if isinstance(term, Exists):
+        certain = is_text
+    elif isinstance(term, ValueTerm):
+        is_text &= ~spelled.has_invisible_edge
+        certain[is_text] = spelled.visible.only(is_text).accepted_by(term.text_test)
+    return MatchVerdict(certain, possible)
+
+
+def _by_shown_messages(term: InGroup, block: LineBlock) -> MatchVerdict:
+    certain, possible = block.undecided()
+    shown = LineMessages(block.lines).shown
+    rows, texts = shown.only(~block.lines.layers.is_unsure[shown.rows])
+    certain[rows] = accepted_texts(term.text_test, texts.tolist())
+    possible[rows] = certain[rows]
+    return MatchVerdict(certain, possible)
