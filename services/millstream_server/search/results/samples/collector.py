@@ -1,8 +1,11 @@
 """Reduces the lines that match in one scan to the states of a range aggregation. No I/O."""
 
-from functools import lru_cache
+from functools import lru_cache, partial
+
+import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.streams import TOPIC, loki_nanos
@@ -14,16 +17,25 @@ from millstream_server.search.logql.pipeline.stages import names_read
 from millstream_server.search.logql.series import Labels
 from millstream_server.search.logql.syntax.tree import Grouping
 from millstream_server.search.logql.syntax.units import convert
-from millstream_server.search.results.samples.functions import range_aggregation_in, reducer_for
-from millstream_server.search.results.samples.states import SampleStates, write_series
+from millstream_server.search.results.samples.bulk_samples import BulkSamples, SampleGroup
+from millstream_server.search.results.samples.functions import (
+    STATE_BYTES,
+    measures_bytes,
+    range_aggregation_in,
+    reducer_for,
+)
+from millstream_server.search.results.samples.states import SampleStates, series_bytes, write_series
 from millstream_server.search.results.samples.windows import SampleWindows
 from millstream_server.search.scan.collectors import GroupCollector, LineCollector
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
+from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
 from millstream_server.storage.batches.kafka_records import Fields
 
 # The broker decodes a response in one step of its event loop.
 _STATE_BYTES_MAX = 1 << 20
 _QUOTED_LENGTH_MAX = 200
+# This limits the work that is lost when the states are full.
+_BULK_ROWS_MAX = 16_384
 
 
 def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
@@ -31,17 +43,18 @@ def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCo
     assert isinstance(term, Pipeline)
     if request.samples.counting.interval_ms:
         return _CountedSampleCollector(request, term)
-    return _SampleCollector(request, term)
+    return _BulkSampleCollector(request, term)
 
 
 class _SampleCollector(LineCollector):
-    """Passes each line through the pipeline."""
+    """Passes single lines through the pipeline, and keeps the states."""
 
     needs_lines = True
 
     def __init__(self, request: pb.SearchSpanRequest, pipeline: Pipeline) -> None:
         asked = request.samples
         node = range_aggregation_in(asked.expression)
+        self._node = node
         self._grouping = Grouping(tuple(asked.grouping), asked.without)
         self._pipeline = _narrowed(pipeline, asked.expression, self._grouping)
         super().__init__(self._pipeline)
@@ -53,7 +66,7 @@ class _SampleCollector(LineCollector):
         self._unwrap = node.unwrap
         self._filters = [filter_for(each) for each in node.unwrap.filters] if node.unwrap else []
         self._may_fail = self._pipeline.may_fail or node.unwrap is not None
-        self._measures_bytes = node.function in ("bytes_over_time", "bytes_rate")
+        self._measures_bytes = measures_bytes(node)
         self._reducer = reducer_for(node)
         self._states = SampleStates(self._reducer)
         self._failure = ""
@@ -125,6 +138,60 @@ class _SampleCollector(LineCollector):
         self.is_full = True
 
 
+class _BulkSampleCollector(_SampleCollector):
+    """Passes most lines through the pipeline in bulk."""
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Add the nearest rows, as far as the states have space, and return their number."""
+        if len(rows) <= HANDFUL:
+            return self._add_lines(rows, np.ones(len(rows), bool))
+        rows = rows.nearest(_BULK_ROWS_MAX)
+        samples = BulkSamples(rows, self._node, self._grouping, self._pipeline, self._windows)
+        groups, fitting_count = self._fitting_groups(rows, samples)
+        count = self._add_lines(rows, samples.needs_line & _nearest(rows, fitting_count))
+        count = min(count, fitting_count)
+        is_taken = _nearest(rows, count)
+        for labels, span, indexes in groups:
+            taken = indexes if count == len(rows) else indexes[is_taken[indexes]]
+            if len(taken):
+                self._states.add(labels, span, samples.state_of(taken, self._reducer))
+        self.is_full |= fitting_count < len(rows) or self._states.size_bytes >= _STATE_BYTES_MAX
+        return count
+
+    def _fitting_groups(
+        self, rows: SelectedRows, samples: BulkSamples
+    ) -> tuple[list[SampleGroup], int]:
+        """Return the groups that have space, and the number of rows before the next group."""
+        groups: list[SampleGroup] = []
+        known = self._states.series
+        new_series = set()
+        size_bytes = self._states.size_bytes
+        for group in samples.groups(partial(self._labels_at, rows)):
+            if groups and size_bytes >= _STATE_BYTES_MAX:
+                nearest = group.indexes.item(-1 if rows.context.backwards else 0)
+                return groups, rows.count_through(nearest) - 1
+            groups.append(group)
+            if group.labels not in known and group.labels not in new_series:
+                new_series.add(group.labels)
+                size_bytes += series_bytes(group.labels)
+            if group.span not in known.get(group.labels, ()):
+                size_bytes += STATE_BYTES
+        return groups, len(rows)
+
+    def _add_lines(self, rows: SelectedRows, wanted: Mask) -> int:
+        """Add some rows one by one. Returns the number of rows that the scan has passed."""
+        for index in rows.one_by_one(wanted):
+            self.add_row(rows, index)
+            if self.is_full or rows.context.is_late():
+                return rows.count_through(index)
+        return len(rows)
+
+    def _labels_at(self, rows: SelectedRows, index: int) -> Labels:
+        processed = self._pipeline.process(rows.line(index))
+        assert processed is not None
+        return self._labels_of(processed)
+
+
 class _CountedSampleCollector(_SampleCollector, GroupCollector):
     """Serves a request whose ``counting`` gives the same result as the pipeline."""
 
@@ -151,6 +218,12 @@ class _CountedSampleCollector(_SampleCollector, GroupCollector):
             for name in self._grouping.names
             if (text := self._topic if name == TOPIC else next(texts))
         )
+
+
+def _nearest(rows: SelectedRows, count: int) -> Mask:
+    """Return the rows of ``rows.nearest(count)``."""
+    is_near = np.arange(len(rows)) < count
+    return is_near[::-1] if rows.context.backwards else is_near
 
 
 @lru_cache(maxsize=64)

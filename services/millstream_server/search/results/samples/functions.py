@@ -4,6 +4,7 @@ import math
 import operator
 from collections.abc import Callable
 from functools import lru_cache
+from itertools import filterfalse, repeat
 from typing import Any, NamedTuple
 
 from millstream_server.search.logql.syntax.parser import parse
@@ -14,7 +15,8 @@ from millstream_server.search.results.samples.quantiles import RankedValues
 # The number of values, their mean, and the sum of their squared deviations.
 _Moments = tuple[int, float, float]
 _TIMED_COLUMNS = ("times_ms", "nanos", "offsets", "values")
-_STATE_BYTES = 200
+#: An estimate of the memory for a state, unless it keeps many values.
+STATE_BYTES = 200
 
 
 class Reducer(NamedTuple):
@@ -29,8 +31,10 @@ class Reducer(NamedTuple):
     #: Returns the state of both arguments' lines. It may change the first argument.
     merge: Callable[[Any, Any], Any]
     result: Callable[[Any], float]
+    #: Returns the state of one or more lines, given their values. None with ``needs_time``.
+    of_all: Callable[[list[float]], Any] | None = None
     copy: Callable[[Any], Any] = lambda state: state
-    size_bytes: Callable[[Any], int] = lambda _: _STATE_BYTES
+    size_bytes: Callable[[Any], int] = lambda _: STATE_BYTES
     needs_time: bool = False
 
 
@@ -54,10 +58,16 @@ def reducer_for(node: RangeAggregation) -> Reducer:
             RankedValues.of,
             RankedValues.merge,
             result=lambda values: values.quantile(share),
+            of_all=RankedValues.of_all,
             copy=lambda values: RankedValues().merge(values),
             size_bytes=RankedValues.size_bytes,
         )
     return _REDUCERS[node.function]
+
+
+def measures_bytes(node: RangeAggregation) -> bool:
+    """True if the value of a line is its size."""
+    return node.function in ("bytes_over_time", "bytes_rate")
 
 
 def is_additive(node: RangeAggregation) -> bool:
@@ -75,18 +85,29 @@ def _merged_moments(one: _Moments, other: _Moments) -> _Moments:
     return count, one_mean + shift, one_squares + other_squares + distance * shift * one_count
 
 
-def _extreme(is_better: Callable[[float, float], bool]) -> Reducer:
+def _moments_of(values: list[float]) -> _Moments:
+    """Measure from the first value, so that equal values have no deviation at all."""
+    first = values[0]
+    distances = list(map(operator.sub, values, repeat(first)))
+    shift = sum(distances) / len(values)
+    deviations = list(map(operator.sub, distances, repeat(shift)))
+    return len(values), first + shift, sum(map(operator.mul, deviations, deviations))
+
+
+def _extreme(is_better: Callable[[float, float], bool], best_of: Callable[..., float]) -> Reducer:
     return _SUM._replace(
-        merge=lambda one, other: other if is_better(other, one) or math.isnan(one) else one
+        merge=lambda one, other: other if is_better(other, one) or math.isnan(one) else one,
+        of_all=lambda values: best_of(filterfalse(math.isnan, values), default=math.nan),
     )
 
 
-_SUM = Reducer(("values",), float, operator.add, float)
+_SUM = Reducer(("values",), float, operator.add, float, of_all=sum)
 _VARIANCE = Reducer(
     ("counts", "values", "squared_deviations"),
     lambda value: (1, value, 0.0 if math.isfinite(value) else math.nan),
     _merged_moments,
     lambda moments: moments[2] / moments[0],
+    of_all=_moments_of,
 )
 _REDUCERS = {
     "count_over_time": _SUM,
@@ -98,9 +119,10 @@ _REDUCERS = {
         lambda value: (value, 1),
         lambda one, other: (one[0] + other[0], one[1] + other[1]),
         lambda state: state[0] / state[1],
+        of_all=lambda values: (sum(values), len(values)),
     ),
-    "min_over_time": _extreme(operator.lt),
-    "max_over_time": _extreme(operator.gt),
+    "min_over_time": _extreme(operator.lt, min),
+    "max_over_time": _extreme(operator.gt, max),
     "first_over_time": Reducer(
         _TIMED_COLUMNS, tuple, min, operator.itemgetter(-1), needs_time=True
     ),

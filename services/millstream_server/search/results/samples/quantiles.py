@@ -1,6 +1,8 @@
 """Interpolated quantiles of any doubles. No I/O."""
 
 import math
+from collections import Counter
+from itertools import filterfalse
 
 from msgspec import Struct, field
 
@@ -30,6 +32,17 @@ class RankedValues(Struct, gc=False):
         if math.isfinite(value):
             return cls(Distribution({value: 1}), 1, value, value)
         return cls(others={str(value): 1})
+
+    @classmethod
+    def of_all(cls, values: list[float]) -> "RankedValues":
+        """Return several values."""
+        finite = list(filter(math.isfinite, values))
+        distribution = Distribution()
+        distribution.add(Counter(finite))
+        others = dict(Counter(map(str, filterfalse(math.isfinite, values))))
+        low = min(finite, default=math.inf)
+        high = max(finite, default=-math.inf)
+        return cls(distribution, len(finite), low, high, others)
 
     @classmethod
     def from_proto(cls, sent: pb.ValueFrequencies) -> "RankedValues":

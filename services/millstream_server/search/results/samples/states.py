@@ -34,14 +34,18 @@ class SampleStates:
         spans = self.series.get(labels)
         if spans is None:
             spans = self.series[labels] = {}
-            self.size_bytes += _SERIES_BYTES
-            self.size_bytes += sum(_LABEL_BYTES + len(name) + len(text) for name, text in labels)
+            self.size_bytes += series_bytes(labels)
         known = spans.get(span)
         if known is not None:
             self.size_bytes -= reducer.size_bytes(known)
             state = reducer.merge(known, state)
         spans[span] = state
         self.size_bytes += reducer.size_bytes(state)
+
+
+def series_bytes(labels: Labels) -> int:
+    """Return an estimate of the memory for a series, without its states."""
+    return _SERIES_BYTES + sum(_LABEL_BYTES + len(name) + len(text) for name, text in labels)
 
 
 def write_series(

@@ -16,6 +16,7 @@ from millstream_server.search.logql.errors import LogQLError
 from millstream_server.search.logql.syntax.parser import parse
 from millstream_server.search.logql.syntax.tree import RangeAggregation
 from millstream_server.search.results.samples.merge import SampleTotals
+from tests.fakes.odd_pipelines import LABELS, odd_pipeline, pipeline_records
 from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.suites import cases
@@ -178,6 +179,56 @@ async def test_unwrapped_values_are_reduced_in_overlapping_windows(call, referen
 )
 async def test_the_value_of_a_line(texts, query, expected):
     assert await value(log_of(texts), query % ALL) == expected
+
+
+def odd_aggregation(random):
+    query = odd_pipeline(random)
+    by = f"by ({', '.join(random.sample(LABELS, 2))})"
+    ending = random.choice(('| __error__=""', '| __error__=""', "| drop __error__", ""))
+    if random.random() < 0.5:
+        call = f"{random.choice(('rate', 'bytes_over_time'))}({query} {ending} [20s])"
+        return random.choice((call, f"sum {by} ({call})", f"sum {by} ({call})"))
+    function = random.choice(("sum", "avg", "min", "max", "first", "last", "stdvar", "quantile"))
+    unwrapped = random.choice(("n", "n", "a_b", "duration(n)"))
+    share = "0.7, " if function == "quantile" else ""
+    parser = random.choice(("| json", "| logfmt", ""))
+    call = (
+        f'{function}_over_time({share}{query} {parser} | unwrap {unwrapped} | __error__="" [20s])'
+    )
+    return call if function == "sum" else f"{call} {random.choice((by, by, ''))}"
+
+
+async def outcome(log, query):
+    try:
+        matrix = await sample(log, query, range(START, START + MINUTE, 15 * SECOND))
+    except LogQLError as error:
+        return {str(error): 0}
+    return {(labels, end): value for labels in matrix for end, value in matrix[labels].items()}
+
+
+@pytest.mark.parametrize("seed", cases(range(10), default=[0]))
+async def test_samples_in_bulk_equal_those_of_single_lines(seed, monkeypatch):
+    random = Random(seed)
+    values, headers = pipeline_records(random, 200)
+    times_ms = sorted(START // MS + 1000 * random.randrange(60) for _ in values)
+    records = [(at, times_ms[at], None, values[at], headers[at]) for at in range(200)]
+    log = UnsealedLog([stored_batch(records)])
+    collector = "millstream_server.search.results.samples.collector"
+    for _ in range(15):
+        query = odd_aggregation(random)
+        monkeypatch.setattr(f"{collector}._STATE_BYTES_MAX", random.choice((1 << 20, 6000)))
+        monkeypatch.setattr(f"{collector}.HANDFUL", 200)
+        expected = await outcome(log, query)
+        monkeypatch.setattr(f"{collector}.HANDFUL", 0)
+        assert await outcome(log, query) == pytest.approx(expected, nan_ok=True), query
+
+
+async def test_the_usual_dashboard_query_processes_no_single_line(monkeypatch):
+    log = log_of(json.dumps({"msg": "paid", "n": at % 2, "ms": at}) for at in range(100))
+    monkeypatch.delattr("millstream_server.search.results.samples.collector._SampleCollector.add")
+    query = 'sum by (n) (sum_over_time({app="a"} |= "paid" | json | ms >= 10 | unwrap ms [1m]))'
+    matrix = await sample(log, query)
+    assert [list(matrix[(("n", n),)].values()) for n in "01"] == [[910], [875]]
 
 
 async def test_a_quantile_of_many_distinct_values_is_within_one_percent():
