@@ -19,8 +19,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
 - Version 8 (release 0.4.0) adds the archive: its id, the pointers to the partitions' manifests, and
   the tombstones of deleted topics.
 - Version 9 (release 0.4.0) adds backups, restores and erasures, with the topic ``__erasures``.
-- Version 10 (release 0.5.0) adds ACLs for ``@logs``, the log topics of each node, and the typed
-  messages of `SearchSpan`.
+- Version 10 (release 0.5.0) adds ACLs for ``@logs``, the log topics of each node, the typed
+  messages of `SearchSpan`, and format 2 of sealed segments.
 """
 
 from collections.abc import Mapping
@@ -51,6 +51,8 @@ ARCHIVE_VERSION = 8
 BACKUP_VERSION = 9
 #: The version from which ACLs can name ``@logs``, which older releases take for a topic's name.
 LOG_TOPICS_VERSION = 10
+#: The version from which sealed segments store each set of headers once.
+HEADER_SETS_VERSION = 10
 #: The highest version that this software supports.
 LATEST_VERSION = 10
 

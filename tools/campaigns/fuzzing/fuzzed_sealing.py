@@ -78,8 +78,8 @@ def _check_derived(disk: Disk, source: SealedSource) -> None:
     assert columns
     index = SearchIndex(disk.files.open(source.paths.index), sealed.id)
     for group in range(len(sealed.groups)):
-        rows = sealed.read(group, [*schema.RECORDS.names, schema.NANOS, *stored_names(columns)])
-        lines = lines_of(rows)
+        rows = sealed.read(group, [schema.NANOS, *stored_names(columns)])
+        lines = lines_of(sealed.read_records(group))
         values = lines.values.to_pylist()
         assert rows[schema.NANOS].to_pylist() == [nanos_of(each, _TIME_MS) for each in values]
         checked = np.arange(0, len(lines), _REPEATS)

@@ -20,6 +20,7 @@ from millstream_server.backup.loader import BackupLoader
 from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.sealing.format.jobs import Failed, RewriteJob, SealedPaths, SealedSource
+from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.offset_ranges import OffsetRange
 from millstream_server.storage.segment.open_files import OpenFiles
@@ -77,6 +78,7 @@ def _erase(
         producer_expiry_ms=sys.maxsize,
         start_offset=offsets.start,
         erased=erased,
+        format_version=FIRST_FORMAT_VERSION,  # The segment keeps the format that it has.
     )
     result = run_job(job, files)
     return result if isinstance(result, Failed) else None

@@ -8,7 +8,7 @@ reserved header. They are kept apart. For example, lines whose last headers are 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
-from itertools import chain, count
+from itertools import accumulate, chain, count
 from typing import NamedTuple
 
 import numpy as np
@@ -28,6 +28,7 @@ HEADERS_TYPE = pa.list_(
 _RESERVED_NAME = np.frombuffer(STREAM_HEADER.encode(), np.uint8)
 _DIGITS_MAX = 6
 _NULL_LENGTH = -1
+_POWERS_OF_TEN = 10 ** np.arange(1, _DIGITS_MAX)
 
 
 class NamedHeaders(NamedTuple):
@@ -133,9 +134,56 @@ class HeaderSets(NamedTuple):
         sets = _with_zero_nanos(buffers.taken(column, examples), digit_counts[examples])
         return cls(codes, nanos, DistinctHeaders(sets))
 
-    def take(self, rows: Integers) -> "HeaderSets":
+    @classmethod
+    def concatenated(cls, parts: Sequence["HeaderSets"]) -> "HeaderSets":
+        """Join the rows of one or more parts. The result has only the sets that the rows use, in
+        the order of their first rows, so equal headers always give equal arrays."""
+        used = [part._only_used() for part in parts]
+        if len(used) == 1:
+            return used[0]
+        sets = cls.from_arrow(pa.concat_arrays([part.distinct.array for part in used]))
+        starts = accumulate((len(part.distinct) for part in used), initial=0)
+        codes = [sets.codes[start + part.codes] for part, start in zip(used, starts, strict=False)]
+        nanos = [part.nanos for part in used]
+        return cls(np.concatenate(codes), np.concatenate(nanos), sets.distinct)._only_used()
+
+    def _only_used(self) -> "HeaderSets":
+        row_count = len(self.codes)
+        first_rows = np.full(len(self.distinct), row_count)
+        np.minimum.at(first_rows, self.codes, np.arange(row_count))
+        used = self.codes[np.sort(first_rows[first_rows < row_count])]
+        numbers = np.zeros(len(self.distinct), np.int32)
+        numbers[used] = np.arange(len(used))
+        distinct = DistinctHeaders(buffers.taken(self.distinct.array, used))
+        return HeaderSets(numbers[self.codes], self.nanos, distinct)
+
+    def take(self, rows: Integers | slice) -> "HeaderSets":
         """Return the headers of some rows."""
         return HeaderSets(self.codes[rows], self.nanos[rows], self.distinct)
+
+    def sizes(self, header_bytes: int) -> Integers:
+        """Return the size of each row's names and values, plus ``header_bytes`` for each header."""
+        bounds, names, values = buffers.headers_of(self.distinct.array)
+        ends = header_bytes * bounds.astype(np.int64) + names.bounds[bounds] + values.bounds[bounds]
+        further_digits = _POWERS_OF_TEN.searchsorted(self.nanos, "right")
+        sizes: Integers = np.diff(ends)[self.codes] + further_digits
+        return sizes
+
+    def to_arrow(self) -> pa.Array:
+        """Return the exact headers of every row. This reverses ``from_arrow``."""
+        sets = self.distinct.array
+        bounds, items = item_indexes(sets, self.codes)
+        names = buffers.taken(sets.values.field(0), items)
+        values = sets.values.field(1)
+        rows = np.flatnonzero(self.nanos)
+        if len(rows):
+            last_items = bounds[rows + 1] - 1
+            reserved = _with_nanos(buffers.taken(values, items[last_items]), self.nanos[rows])
+            items[last_items] = len(values) + np.arange(len(rows))
+            values = pa.concat_arrays([values, reserved])
+        values = buffers.taken(values, items)
+        headers = buffers.Headers(bounds, buffers.strings_of(names), buffers.strings_of(values))
+        return buffers.header_array(headers, HEADERS_TYPE)
 
     def at(self, row: int) -> Headers:
         """Return the exact headers of a row."""
@@ -146,6 +194,26 @@ class HeaderSets(NamedTuple):
         name, value = headers[-1]
         assert value is not None
         return (*headers[:-1], (name, b"%s%d" % (value[:-1], nanos)))
+
+
+def item_indexes(lists: pa.Array, rows: Integers) -> tuple[Integers, Integers]:
+    """Return the bounds of a copy of some lists of headers, and the index of each of its items in
+    ``lists.values``."""
+    own_bounds = buffers.headers_of(lists).bounds
+    counts = np.diff(own_bounds)[rows]
+    bounds = np.append(0, counts.cumsum())
+    return bounds, np.repeat(own_bounds[rows] - bounds[:-1], counts) + np.arange(bounds[-1])
+
+
+def _with_nanos(reserved: pa.Array, nanos: Integers) -> pa.Array:
+    """Replace the 0 at the end of each value with a number."""
+    bounds, data, _ = buffers.strings_of(reserved)
+    numbers = buffers.strings_of(buffers.number_array(nanos, pa.int32()).cast(pa.string()))
+    starts = np.delete(np.frombuffer(data, np.uint8, bounds[-1]), bounds[1:] - 1)
+    start_bounds = bounds - np.arange(len(bounds))
+    places = np.repeat(start_bounds[1:], np.diff(numbers.bounds))
+    joined = np.insert(starts, places, np.frombuffer(numbers.data, np.uint8, len(places)))
+    return buffers.string_array(Strings(start_bounds + numbers.bounds, joined.data, None))
 
 
 def _array_of(rows: Sequence[Headers]) -> pa.Array:

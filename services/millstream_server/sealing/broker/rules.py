@@ -1,8 +1,10 @@
 """Decides when to roll a log for sealing, which rewrite runs next, and how much disk space it may
 use, without I/O."""
 
+from millstream_metadata.metadata_version import HEADER_SETS_VERSION
 from millstream_server.broker.resources.disk_shares import short_below_bytes
 from millstream_server.runtime.system.backoff import Backoff
+from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION, FORMAT_VERSION
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
 
@@ -76,6 +78,12 @@ class RewriteQueue:
         key = next(iter(most_urgent if self._taken % _OLDEST_EVERY else self._kinds))
         del self._by_kind[self._kinds.pop(key)][key]
         return key
+
+
+def sealed_format_for(metadata_version: int) -> int:
+    """Return the latest format of sealed files that every node can read. Nodes share these files
+    through the archive."""
+    return FORMAT_VERSION if metadata_version >= HEADER_SETS_VERSION else FIRST_FORMAT_VERSION
 
 
 def ample_bytes(source_bytes: int, total_bytes: int) -> int:

@@ -10,6 +10,7 @@ from msgspec import Struct, msgpack
 
 from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
 from millstream_server.sealing.format.cached import CachedRanges, MissingRanges, Range
+from millstream_server.sealing.format.manifest import FORMAT_VERSION
 from millstream_server.storage.model.aborted import AbortedTransaction
 
 
@@ -60,10 +61,15 @@ class RewriteJob(Struct, frozen=True, tag=True):
     # Producers whose latest headers in the sources are no longer needed: they have expired, or have
     # five later batches below the high watermark.
     superseded_producers: frozenset[int] = frozenset()
-    # The target size of the records in a row group.
+    # The target size of the keys and values in a row group.
     group_bytes: int = 4 * 1024 * 1024
     # These records are removed too, whether they are committed or aborted.
     erased: ErasedOffsets = ErasedOffsets()
+    # The format to write, unless a source already has a later one.
+    format_version: int = FORMAT_VERSION
+    # The Parquet file before the sources. Similar lines get its field columns, so that a later
+    # merge can copy the row groups of both. It is ignored if it cannot be read.
+    previous_parquet: str | None = None
 
 
 class Rewritten(Struct, frozen=True, tag=True):

@@ -26,7 +26,10 @@ from msgspec import Struct, msgpack
 from millstream.record import CorruptBatchError
 from millstream_server.storage.model.errors import NewerFormatError
 
-FORMAT_VERSION = 1
+#: The format of release 0.4.0, whose ``headers`` column has the exact headers of every row.
+FIRST_FORMAT_VERSION = 1
+#: Format 2 stores each set of headers once, and its search index may have thinned bitmaps.
+FORMAT_VERSION = 2
 MAGIC = b"PAR1"
 # The length and the CRC-32C of a column chunk.
 CHUNK = struct.Struct("<II")
@@ -65,6 +68,13 @@ class RowGroup(Struct, frozen=True):
     # The position of the first column chunk, and a ``CHUNK`` for each. The chunks have no gaps.
     position: int = 0
     chunks: bytes = b""
+    # The sum of ``RecordRows.weights``. Release 0.4.0 did not store it.
+    stored_weight_bytes: int = 0
+
+    @property
+    def weight_bytes(self) -> int:
+        """The size by which the rows were grouped."""
+        return self.stored_weight_bytes or self.size_bytes
 
     @property
     def chunk_positions(self) -> list[int]:
@@ -123,11 +133,11 @@ class Trailer(NamedTuple):
     file_bytes: int
 
 
-def encode_tail(manifest: ParquetManifest, footer: bytes) -> bytes:
+def encode_tail(manifest: ParquetManifest, footer: bytes, version: int) -> bytes:
     """Return the bytes that follow the column chunks. ``footer`` includes the last eight bytes."""
     encoded = msgpack.encode(manifest, order="deterministic")
-    digest = _digest(encoded, FORMAT_VERSION, footer)
-    return encoded + _TRAILER.pack(len(encoded), FORMAT_VERSION, digest) + footer
+    digest = _digest(encoded, version, footer)
+    return encoded + _TRAILER.pack(len(encoded), version, digest) + footer
 
 
 def read_trailer(file: RangeReader) -> Trailer:

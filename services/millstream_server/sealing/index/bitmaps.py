@@ -5,7 +5,8 @@ record ``dead\u006cock`` sets the bits of ``deadlock`` too. If the hidden texts 
 bits are set, and every search reads the row group.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from itertools import filterfalse
 from math import ceil
 
 import numpy as np
@@ -16,12 +17,13 @@ from millstream_server.logs.line.folding import FOLDS_TO_ASCII
 from millstream_server.sealing.index.decoding import BOUNDARY, UncertainTextError, decoded_texts
 from millstream_server.sealing.index.layout import STRIPES, Bitmap
 from millstream_server.sealing.index.windows import (
-    Windows,
+    THINNINGS,
+    Fingerprints,
     bits_in_slice,
     count_hashes,
     distinct_windows,
     folded,
-    hashes_of,
+    thinned_hashes,
 )
 
 # About half of the bits are then set, and an ID of eight characters passes in 1.5 % of the row
@@ -29,12 +31,18 @@ from millstream_server.sealing.index.windows import (
 _BITS_PER_HASH = 1.5
 # Random text such as Base64 has a new window at every byte. Its bitmap fills up instead of growing.
 _BITS_PER_TEXT_BYTE_MAX = 1
+# A bitmap is thinned until it is within these shares of the text and of the compressed values. At
+# one bit per window, the ID of eight characters passes in 12 %, and a trace ID still in none.
+_SHARE_OF_TEXT_MAX = 1 / 40
+_SHARE_OF_COMPRESSED_MAX = 1 / 5
+_THINNED_BYTES_MIN = 8 * 1024
 _WINDOWS_PER_STEP = 1 << 13
 _ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_escapes=True)
 
 
-def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
-    """Return the bitmap for the values, keys, header names and header values of a row group."""
+def build_bitmap(texts: Iterable[bytes | None], compressed_bytes: int | None = None) -> Bitmap:
+    """Return the bitmap for the values, keys, header names and header values of a row group.
+    ``compressed_bytes`` is the stored size of its values. Without it, the bitmap is not thinned."""
     present = list(filter(None, texts))
     data = BOUNDARY.join(present)
     text_bytes = len(data)
@@ -45,11 +53,14 @@ def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
     has_escapes = bool(decoded)
     if not data.isascii():
         # Folding is slow, so it is limited to the texts that need it.
-        others = BOUNDARY.join([text for text in present if not text.isascii()])
+        others = BOUNDARY.join(filterfalse(bytes.isascii, present))
         has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
     windows = distinct_windows(BOUNDARY.join([_without_repetitions(data), *map(folded, decoded)]))
-    return Bitmap(_bits_for(windows, text_bytes), has_escapes)
+    thinning = 0
+    if compressed_bytes is not None:
+        thinning = _thinning_for(windows, text_bytes, compressed_bytes)
+    return Bitmap(_bits_for(windows, thinning, text_bytes), has_escapes, thinning)
 
 
 def _without_repetitions(data: bytes) -> bytes:
@@ -69,11 +80,24 @@ def _without_repetitions(data: bytes) -> bytes:
     return bytes(joined[: np.frombuffer(ends, np.int64)[len(parts)]])
 
 
-def _bits_for(windows: Windows, text_bytes: int) -> bytes:
-    size_bits = min(_BITS_PER_HASH * count_hashes(windows), _BITS_PER_TEXT_BYTE_MAX * text_bytes)
+def _thinning_for(windows: Sequence[Fingerprints], text_bytes: int, compressed_bytes: int) -> int:
+    """Return the least thinning with which the bitmap is small enough, or else the most."""
+    bytes_max = min(_SHARE_OF_TEXT_MAX * text_bytes, _SHARE_OF_COMPRESSED_MAX * compressed_bytes)
+    for thinning in THINNINGS:
+        size_bytes = _BITS_PER_HASH * count_hashes(windows, thinning) / 8
+        if size_bytes <= max(bytes_max, _THINNED_BYTES_MIN):
+            return thinning
+    return THINNINGS[-1]
+
+
+def _bits_for(windows: Sequence[Fingerprints], thinning: int, text_bytes: int) -> bytes:
+    size_bits = _BITS_PER_HASH * count_hashes(windows, thinning)
+    size_bits = min(size_bits, _BITS_PER_TEXT_BYTE_MAX * text_bytes)
     slice_bytes = max(1, ceil(size_bits / (8 * STRIPES)))
     is_set = np.zeros(8 * slice_bytes * STRIPES, np.bool_)
-    for start in range(0, len(windows), _WINDOWS_PER_STEP):
-        stripes, fractions = hashes_of(windows[start : start + _WINDOWS_PER_STEP])
-        is_set[stripes * (8 * slice_bytes) + bits_in_slice(fractions, slice_bytes)] = True
+    for kind, fingerprints in enumerate(windows):
+        for start in range(0, len(fingerprints), _WINDOWS_PER_STEP):
+            some = fingerprints[start : start + _WINDOWS_PER_STEP]
+            for stripes, fractions in thinned_hashes(some, kind, thinning):
+                is_set[stripes * (8 * slice_bytes) + bits_in_slice(fractions, slice_bytes)] = True
     return np.packbits(is_set, bitorder="little").tobytes()

@@ -16,9 +16,13 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import compress
+from operator import methodcaller, ne
 
+import numpy as np
 import stringzilla
 
+from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.layers import BYTES_KEY
 
@@ -69,7 +73,7 @@ def _unescaped(data: bytes) -> bytes:
     escaped = b'","'.join(fragments).replace(b"\\\\", b"\\u005c")
     escaped = _LITERAL_BACKSLASH.sub(rb"\\u005c", escaped)
     texts = json.loads(f'["{escaped.decode("utf-8", "replace")}"]', strict=False)
-    return _changed(fragments, [text.encode("utf-8", "surrogatepass") for text in texts])
+    return _changed(fragments, list(map(methodcaller("encode", "utf-8", "surrogatepass"), texts)))
 
 
 def _without_colours(data: bytes) -> bytes:
@@ -103,17 +107,22 @@ def _arrays(data: bytes) -> Iterator[bytes]:
 
 def _fragments_with(data: bytes, starts: tuple[bytes, ...]) -> list[bytes]:
     """Return the distinct fragments that contain any of the byte strings."""
-    fragments = []
-    for start in starts:
-        end = 0
-        while (position := stringzilla.find(data, start, end)) >= 0:
-            end = data.find(b'"', position)
-            if end < 0:
-                end = len(data)
-            fragments.append(data[data.rfind(b'"', 0, position) + 1 : end])
-    return list(dict.fromkeys(fragments))
+    present = [start for start in starts if stringzilla.contains(data, start)]
+    if not present:
+        return []
+    codes = np.frombuffer(data, np.uint8)
+    quotes = np.concatenate([[-1], np.flatnonzero(codes == ord('"')), [len(data)]])
+    is_wanted = np.zeros(len(quotes) - 1, np.bool_)
+    for start in present:
+        positions = np.flatnonzero(codes[: len(codes) - len(start) + 1] == start[0])
+        for distance, byte in enumerate(start[1:], start=1):
+            positions = positions[codes[positions + distance] == byte]
+        is_wanted[quotes.searchsorted(positions) - 1] = True
+    _, fragments = slice_codes(memoryview(data), quotes[:-1][is_wanted] + 1, quotes[1:][is_wanted])
+    return listed(fragments, b"")
 
 
 def _changed(fragments: list[bytes], decoded: list[bytes]) -> bytes:
-    changed = [new for old, new in zip(fragments, decoded, strict=True) if new != old]
+    assert len(fragments) == len(decoded)
+    changed = list(compress(decoded, map(ne, fragments, decoded)))
     return _GAP.join([b"", *changed, b""]) if changed else b""

@@ -18,7 +18,9 @@ import google_crc32c
 import msgspec
 
 MAGIC = b"MSIX"
-FORMAT_VERSION = 1
+#: The format of release 0.4.0, which an index without a thinned bitmap still has.
+FIRST_FORMAT_VERSION = 1
+FORMAT_VERSION = 2
 #: Increase this whenever the same records would get another bitmap: after a change of the decoded
 #: texts, the windows or their hashes. A new log format or field does not affect it.
 NORMALIZATION_VERSION = 1
@@ -37,6 +39,8 @@ class Bitmap(msgspec.Struct, frozen=True):
     #: False if the records have no colour code, no array of bytes, no letter that folds to ASCII,
     #: and no JSON escape for a character of a window. The prefilter then need not look for them.
     has_escapes: bool
+    #: One of ``windows.THINNINGS``.
+    thinning: int = 0
 
 
 class Section(msgspec.Struct, frozen=True):
@@ -46,7 +50,7 @@ class Section(msgspec.Struct, frozen=True):
     data: bytes
 
 
-class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True):
+class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The table of contents. Readers ignore fields that they do not know."""
 
     #: Identifies the content of the Parquet file.
@@ -59,6 +63,8 @@ class IndexDirectory(msgspec.Struct, frozen=True, kw_only=True):
     has_escapes: list[bool] = msgspec.field(name="has_disguises")
     #: The name, version and size of each section.
     sections: list[tuple[str, int, int]]
+    #: The thinning of each row group's bitmap. It is empty in the first format.
+    thinnings: list[int] = []
 
 
 def block_checksum(directory_crc: int, position: int, data: bytes) -> bytes:

@@ -2,7 +2,7 @@
 
 For example, a trace ID of 32 characters has 27 windows. They are looked up in four *rounds* of up
 to eight windows, and each window costs one read. A row group is ruled out as soon as its
-bitmap lacks a bit, so the first round is usually the only one for a file without the ID.
+bitmap lacks a bit, so the first round or two are usually the only ones for a file without the ID.
 """
 
 from collections.abc import Iterable
@@ -14,9 +14,9 @@ from numpy.typing import NDArray
 from millstream_server.sealing.index.reader import SearchIndex
 from millstream_server.sealing.index.windows import (
     Windows,
+    all_hashes,
     bits_in_slice,
     folded,
-    hashes_of,
     windows_in,
 )
 
@@ -31,18 +31,21 @@ class _LookupRound:
     """Some windows of a text, which are looked up together."""
 
     def __init__(self, windows: Windows) -> None:
-        stripes, fractions = hashes_of(windows)
+        hashes, thinning_counts = all_hashes(windows)
+        stripes, fractions = hashes
         self.stripes: list[int] = sorted(set(stripes.tolist()))
         # The arrays have a row for each bit, and get a column for each row group.
         self._rows = np.searchsorted(self.stripes, stripes)[:, np.newaxis]
         self._fractions = fractions[:, np.newaxis]
+        self._thinning_counts = thinning_counts[:, np.newaxis]
 
     def narrow(self, index: SearchIndex, starts: NDArray[np.int64], groups: _Groups) -> _Groups:
-        """Return the row groups whose bitmaps have all the bits."""
+        """Return the row groups whose bitmaps have all the bits that their thinning sets."""
         data = np.frombuffer(b"".join(map(index.stripe, self.stripes)), np.uint8)
         bits = bits_in_slice(self._fractions, starts[groups + 1] - starts[groups])
         found = data[self._rows * starts[-1] + starts[groups] + (bits >> 3)] >> (bits & 7)
-        remaining: _Groups = groups[(found & 1).all(axis=0)]
+        is_left_out = np.take(index.thinnings, groups) >= self._thinning_counts
+        remaining: _Groups = groups[(found & 1 | is_left_out).all(axis=0)]
         return remaining
 
 
@@ -97,11 +100,13 @@ def _plan_for(required: list[list[str]], encoding: str) -> _LookupPlan:
         [windows_in(folded(text.encode(encoding, "replace"))) for text in texts]
         for texts in required
     ]
-    return [list(map(_rounds_for, texts)) for texts in sets if texts and all(map(len, texts))]
+    usable = [texts for texts in sets if texts and all(len(text.kinds) for text in texts)]
+    return [list(map(_rounds_for, texts)) for texts in usable]
 
 
 def _rounds_for(windows: Windows) -> list[_LookupRound]:
     """Spread each round over the whole text, because its rare part may be anywhere."""
-    step = -(-len(windows) // _WINDOWS_PER_ROUND)
+    step = -(-len(windows.kinds) // _WINDOWS_PER_ROUND)
     count = min(step, _ROUNDS_MAX)
-    return [_LookupRound(windows[number * step // count :: step]) for number in range(count)]
+    firsts = (number * step // count for number in range(count))
+    return [_LookupRound(windows.take(slice(first, None, step))) for first in firsts]

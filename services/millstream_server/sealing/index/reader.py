@@ -11,6 +11,7 @@ from millstream_server.sealing.format.cached import require
 from millstream_server.sealing.format.manifest import RangeReader
 from millstream_server.sealing.index.layout import (
     CHECKSUM_BYTES,
+    FIRST_FORMAT_VERSION,
     FIRST_READ_BYTES,
     FORMAT_VERSION,
     HEADER,
@@ -43,6 +44,8 @@ class SearchIndex:
         self.has_current_normalization = directory.normalization_version == NORMALIZATION_VERSION
         self.has_current_unicode = directory.unicode_version == unidata_version
         self._has_escapes = directory.has_escapes
+        #: The thinning of each row group's bitmap.
+        self.thinnings: Sequence[int] = directory.thinnings or [0] * len(directory.slice_bytes)
         #: The position of each row group's slice in a stripe, followed by the size of a stripe.
         self.slice_starts: Sequence[int] = [0, *accumulate(directory.slice_bytes)]
         self.section_versions: Mapping[str, int] = {
@@ -85,7 +88,11 @@ class SearchIndex:
             return None
         stripes = [self.stripe(number) for number in range(STRIPES)]
         return [
-            Bitmap(b"".join([stripe[start:end] for stripe in stripes]), self.has_escapes(group))
+            Bitmap(
+                b"".join([stripe[start:end] for stripe in stripes]),
+                self.has_escapes(group),
+                self.thinnings[group],
+            )
             for group, (start, end) in enumerate(pairwise(self.slice_starts))
         ]
 
@@ -105,7 +112,7 @@ class SearchIndex:
         if len(data) < HEADER.size or not data.startswith(MAGIC):
             raise UnusableIndexError("the search index has no valid header")
         _, version, size, crc = HEADER.unpack_from(data)
-        if version != FORMAT_VERSION:
+        if not FIRST_FORMAT_VERSION <= version <= FORMAT_VERSION:
             raise UnusableIndexError(f"the search index has the unknown format version {version}")
         end = HEADER.size + size
         if len(data) < end <= _DIRECTORY_BYTES_MAX:

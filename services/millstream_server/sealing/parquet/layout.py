@@ -6,6 +6,8 @@ that are null in almost all rows::
     key, value, headers     UTF-8 text. Other bytes are in key_bytes, value_bytes or headers_bytes.
     timestamp               limited to the years 1 to 9999, because SQL engines fail on other times
     create_time, sort_time  milliseconds, if they differ from the stored timestamp
+
+``header_columns`` describes how headers are stored.
 """
 
 from collections.abc import Iterable, Set
@@ -14,31 +16,34 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import (
-    Flags,
     Numbers,
     flags_of,
-    headers_of,
     nulls_of,
     number_array,
     numbers_of,
     strings_of,
 )
+from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION
+from millstream_server.sealing.parquet import header_columns
+from millstream_server.sealing.parquet.text_columns import joined_bytes, text_and_bytes
 from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.groups import RecordRows
 from millstream_server.sealing.rows.schema import Rows
 
 _TIME = pa.timestamp("ms", "UTC")
 _TIME_MS_MIN = -62_135_596_800_000
 _TIME_MS_MAX = 253_402_300_799_999
-_AS_BYTES = {name: f"{name}_bytes" for name in (schema.KEY, schema.VALUE, schema.HEADERS)}
+_AS_BYTES = {name: f"{name}_bytes" for name in (schema.KEY, schema.VALUE)}
 _EXACT_TIMES = (schema.CREATE_TIME, schema.SORT_TIME)
 
+#: The record columns of every format.
 STORED = pa.schema(
     [
         pa.field(schema.OFFSET, pa.int64(), nullable=False),
         pa.field(schema.TIMESTAMP, _TIME, nullable=False),
         pa.field(schema.KEY, pa.string()),
         pa.field(schema.VALUE, pa.string()),
-        pa.field(schema.HEADERS, schema.headers_type(pa.string())),
+        pa.field(schema.HEADERS, header_columns.TEXT_TYPE),
         pa.field(schema.NANOS, pa.int32(), nullable=False),
         pa.field(schema.LENGTH, pa.int32(), nullable=False),
         pa.field(schema.APPEND_TIME, _TIME, nullable=False),
@@ -47,14 +52,24 @@ STORED = pa.schema(
         pa.field(schema.STARTS_BATCH, pa.bool_(), nullable=False),
         *(pa.field(name, pa.int64()) for name in _EXACT_TIMES),
         *(schema.RECORDS.field(name).with_name(other) for name, other in _AS_BYTES.items()),
+        schema.RECORDS.field(schema.HEADERS).with_name(header_columns.HEADERS_BYTES),
     ]
 )
 
 
-def to_stored(rows: Rows) -> tuple[Rows, frozenset[str]]:
-    """Return the stored form of rows, and their ``RowGroup.used_columns``. Derived columns are
-    passed through."""
-    stored = dict(rows)
+def file_schema(fields: Iterable[pa.Field], format_version: int) -> pa.Schema:
+    """Return the schema of a file with these field columns."""
+    added = () if format_version == FIRST_FORMAT_VERSION else header_columns.SET_FIELDS
+    return pa.schema([*STORED, *fields, *added])
+
+
+def to_stored(
+    records: RecordRows, derived: Rows, format_version: int
+) -> tuple[Rows, frozenset[str]]:
+    """Return the stored columns of a row group, and its ``RowGroup.used_columns``. ``derived`` has
+    the nanoseconds and the field columns."""
+    rows = records.columns
+    stored = rows | derived
     time_ms = numbers_of(rows[schema.TIMESTAMP]).clip(_TIME_MS_MIN, _TIME_MS_MAX)
     stored[schema.TIMESTAMP] = number_array(time_ms, _TIME)
     stored[schema.APPEND_TIME] = rows[schema.APPEND_TIME].view(_TIME)
@@ -63,19 +78,21 @@ def to_stored(rows: Rows) -> tuple[Rows, frozenset[str]]:
         exact_ms = numbers_of(rows[name])
         stored[name] = number_array(exact_ms, pa.int64(), exact_ms == time_ms)
     for name, other in _AS_BYTES.items():
-        stored[name], stored[other] = _text_and_bytes(rows[name], STORED.field(name).type)
+        stored[name], stored[other] = text_and_bytes(rows[name], STORED.field(name).type)
     optional = (*_EXACT_TIMES, *_AS_BYTES, *_AS_BYTES.values())
     used = {name for name in optional if stored[name].null_count < len(time_ms)}
-    if not len(stored[schema.HEADERS].values):
-        used.discard(schema.HEADERS)
-    return stored, frozenset(used)
+    nanos = numbers_of(derived[schema.NANOS])
+    headers, used_headers = header_columns.to_stored_headers(records.headers, nanos, format_version)
+    return stored | headers, frozenset(used | used_headers)
 
 
 def stored_names(names: Iterable[str], used: Set[str]) -> set[str]:
     """Return the stored columns that ``from_stored`` needs for some columns of a row group."""
     needed: set[str] = set()
     for name in names:
-        if name in _AS_BYTES:
+        if name == schema.HEADERS:
+            needed |= header_columns.stored_header_names(used)
+        elif name in _AS_BYTES:
             needed |= {name} | ({_AS_BYTES[name]} & used)
         elif name in _EXACT_TIMES:
             needed |= {schema.TIMESTAMP} | ({name} & used)
@@ -87,14 +104,12 @@ def stored_names(names: Iterable[str], used: Set[str]) -> set[str]:
 
 
 def from_stored(name: str, stored: Rows) -> pa.Array:
-    """Return one column as it was passed to ``to_stored``."""
+    """Return one column as it was passed to ``to_stored``. For the headers, ``stored`` must have a
+    single row group."""
+    if name == schema.HEADERS:
+        return header_columns.header_lists_from(stored)
     if name in _AS_BYTES:
-        text = stored[name].view(schema.RECORDS.field(name).type)
-        other = stored.get(_AS_BYTES[name])
-        if other is None:
-            return text
-        indexes = np.arange(len(text)) + len(text) * flags_of(other.is_valid())
-        return pa.concat_arrays([text, other]).take(number_array(indexes, pa.int64()))
+        return joined_bytes(stored[name], stored.get(_AS_BYTES[name]), pa.binary())
     if name in _EXACT_TIMES:
         return number_array(_exact_ms(name, stored), pa.int64())
     if name == schema.TIMESTAMP and schema.CREATE_TIME in stored:
@@ -114,31 +129,3 @@ def _exact_ms(name: str, stored: Rows) -> Numbers:
     exact_ms = numbers_of(stored[name])
     is_null = nulls_of(stored[name])
     return exact_ms if is_null is None else np.where(is_null, time_ms, exact_ms)
-
-
-def _text_and_bytes(column: pa.Array, text_type: pa.DataType) -> tuple[pa.Array, pa.Array]:
-    """Divide a column into the rows that are valid UTF-8 and the others."""
-    text = column.view(text_type)
-    try:
-        text.validate(full=True)
-    except pa.ArrowInvalid:
-        is_binary = _is_binary(column)
-        indexes = np.arange(len(column))
-        text = column.take(number_array(indexes, pa.int64(), is_binary)).view(text_type)
-        return text, column.take(number_array(indexes, pa.int64(), ~is_binary))
-    return text, pa.nulls(len(column), column.type)
-
-
-def _is_binary(column: pa.Array) -> Flags:
-    if pa.types.is_list(column.type):
-        items = _is_binary(column.values.field(0)) | _is_binary(column.values.field(1))
-        return np.diff(np.append(0, items.cumsum())[headers_of(column).bounds]) > 0
-    return np.array([not _is_text(item or b"") for item in column.to_pylist()], np.bool_)
-
-
-def _is_text(item: bytes) -> bool:
-    try:
-        item.decode()
-    except UnicodeDecodeError:
-        return False
-    return True

@@ -6,7 +6,7 @@ only those bytes. Corruption therefore raises CorruptFileError, and never reache
 """
 
 from bisect import bisect_left, bisect_right
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from functools import cached_property
 from io import RawIOBase
@@ -29,10 +29,12 @@ from millstream_server.sealing.format.manifest import (
     read_trailer,
     verify_start,
 )
-from millstream_server.sealing.parquet.footer import group_entries
+from millstream_server.sealing.parquet.footer import EncodedGroup, group_entries
+from millstream_server.sealing.parquet.header_columns import header_sets_from
 from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
 from millstream_server.sealing.parquet.thrift import Struct
-from millstream_server.sealing.rows.schema import HEADERS, Rows
+from millstream_server.sealing.rows.groups import RecordRows
+from millstream_server.sealing.rows.schema import HEADERS, WITHOUT_HEADERS, Rows
 
 T = TypeVar("T")
 _MIB = 1024 * 1024
@@ -113,6 +115,7 @@ class SealedFile:
         trailer = read_trailer(file)
         self._trailer = trailer
         self.id = trailer.file_id
+        self.format_version = trailer.version
         self.manifest = self._cache.manifests.get(trailer, lambda: _read_manifest(file, trailer))
         self.groups = self.manifest.groups
 
@@ -127,7 +130,7 @@ class SealedFile:
         return self._footer().parquet.metadata.schema.to_arrow_schema()
 
     @cached_property
-    def group_entries(self) -> list[Struct]:
+    def _group_entries(self) -> list[Struct]:
         """The footer's entry for each row group."""
         _, footer = read_tail(self._file, self._trailer)
         return group_entries(footer)
@@ -145,23 +148,26 @@ class SealedFile:
     def read_groups(self, groups: Sequence[int], names: Collection[str]) -> Rows:
         """Like ``read``, for one or more row groups, whose rows are concatenated."""
         self.require(groups, names)
-        footer = self._footer()
-        needed, leaves = self._stored_columns(footer, groups, names)
-        try:
-            for group in groups:
-                footer.source.chunks |= read_chunks(self._file, self.groups[group], leaves)
-            table = footer.parquet.read_row_groups(groups, needed, use_threads=False)
-        finally:
-            footer.source.chunks = {}
-        stored = {name: _whole(table[name]) for name in needed}
-        return {name: from_stored(name, stored) for name in names}
+        pieces = defaultdict(list)
+        for own_groups, own_names in _separate_reads(groups, names):
+            stored = self._read_stored(own_groups, own_names)
+            for name in own_names:
+                pieces[name].append(from_stored(name, stored))
+        return {name: _joined(pieces[name]) for name in names}
 
     def read_header_sets(self, groups: Sequence[int]) -> HeaderSets:
         """Return the headers of one or more row groups, whose rows are concatenated. ``require``
         and ``chunk_ranges`` know them by the name ``HEADERS``."""
         if not any(self.groups[group].has_headers for group in groups):
             return HeaderSets.none(sum(self.groups[group].row_count for group in groups))
-        return HeaderSets.from_arrow(self.read_groups(groups, [HEADERS])[HEADERS])
+        self.require(groups, [HEADERS])
+        parts = [header_sets_from(self._read_stored([group], [HEADERS])) for group in groups]
+        return parts[0] if len(parts) == 1 else HeaderSets.concatenated(parts)
+
+    def read_records(self, group: int) -> RecordRows:
+        """Return the records of a row group."""
+        headers = HeaderSets.concatenated([self.read_header_sets([group])])
+        return RecordRows(self.read(group, WITHOUT_HEADERS), headers)
 
     def require(self, groups: Sequence[int], names: Collection[str]) -> None:
         """Raise one NotCachedError for all that ``read_groups`` would miss in an archived file."""
@@ -169,11 +175,12 @@ class SealedFile:
 
     def chunk_ranges(self, groups: Sequence[int], names: Collection[str]) -> Iterator[Range]:
         """Yield the ranges that ``read_groups`` reads."""
-        _, leaves = self._stored_columns(self._footer(), groups, names)
-        for group in groups:
-            positions = self.groups[group].chunk_positions
-            for leaf in leaves:
-                yield positions[leaf], positions[leaf + 1] - positions[leaf]
+        for own_groups, own_names in _separate_reads(groups, names):
+            _, leaves = self._stored_columns(self._footer(), own_groups, own_names)
+            for group in own_groups:
+                positions = self.groups[group].chunk_positions
+                for leaf in leaves:
+                    yield positions[leaf], positions[leaf + 1] - positions[leaf]
 
     def read_cached(self, group: int, names: tuple[str, ...]) -> Rows:
         """Like ``read``, for rows that are likely to be read again soon."""
@@ -188,10 +195,25 @@ class SealedFile:
         """Check the first bytes of the file, which only other Parquet readers need."""
         verify_start(self._file)
 
-    def read_encoded(self, group: int) -> bytes:
-        """Verify and return all bytes of a row group."""
+    def read_encoded(self, group: int) -> EncodedGroup:
+        """Return a row group without decoding it."""
+        return EncodedGroup(self._group_entries[group], self.read_all_chunks(group))
+
+    def read_all_chunks(self, group: int) -> list[bytes]:
+        """Verify and return all column chunks of a row group."""
         leaves = range(len(self.groups[group].chunks) // CHUNK.size)
-        return b"".join(read_chunks(self._file, self.groups[group], leaves).values())
+        return [*read_chunks(self._file, self.groups[group], leaves).values()]
+
+    def _read_stored(self, groups: Sequence[int], names: Collection[str]) -> Rows:
+        footer = self._footer()
+        needed, leaves = self._stored_columns(footer, groups, names)
+        try:
+            for group in groups:
+                footer.source.chunks |= read_chunks(self._file, self.groups[group], leaves)
+            table = footer.parquet.read_row_groups(groups, needed, use_threads=False)
+        finally:
+            footer.source.chunks = {}
+        return {name: _whole(table[name]) for name in needed}
 
     def _stored_columns(
         self, footer: _Footer, groups: Sequence[int], names: Collection[str]
@@ -205,6 +227,18 @@ class SealedFile:
         """Parse the footer on demand, because the index lets most searches skip most files."""
         trailer = self._trailer
         return self._cache.footers.get(trailer, lambda: _read_footer(self._file, trailer))
+
+
+def _separate_reads(
+    groups: Sequence[int], names: Collection[str]
+) -> Iterator[tuple[Sequence[int], Collection[str]]]:
+    """Yield the row groups and columns that are read together. Each row group has its own sets of
+    headers."""
+    others = set(names) - {HEADERS}
+    if others:
+        yield groups, others
+    if HEADERS in names:
+        yield from (([group], [HEADERS]) for group in groups)
 
 
 def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[ParquetManifest, int]:
@@ -232,6 +266,10 @@ def _read_footer(file: RangeReader, trailer: Trailer) -> tuple[_Footer, int]:
 
 def _leaf_count(kind: pa.DataType) -> int:
     return sum(_leaf_count(kind.field(index).type) for index in range(kind.num_fields)) or 1
+
+
+def _joined(arrays: Sequence[pa.Array]) -> pa.Array:
+    return arrays[0] if len(arrays) == 1 else pa.concat_arrays(arrays)
 
 
 def _whole(column: pa.ChunkedArray) -> pa.Array:

@@ -5,7 +5,7 @@ buffers are concatenated, and no single record is touched. For example, batches 
 ``[3, 8]`` and ``[4]`` give one array with the bounds ``[0, 3, 8, 12]``.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import numpy as np
 import pyarrow as pa
@@ -19,15 +19,44 @@ from millstream_server.logs.columns.buffers import (
     number_array,
     string_array,
 )
+from millstream_server.logs.columns.header_sets import HEADERS_TYPE
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
+# Batches are converted together, up to these limits, because each conversion has a fixed cost.
+_CONVERTED_BYTES = 1024 * 1024
+_CONVERTED_BATCHES = 2048
 
-def rows_from(batches: Sequence[DecodedBatch], *, log_append_time: bool) -> Rows:
-    """Return the record columns of some batches. ``log_append_time`` is the topic's original
-    timestamp type."""
+
+class BatchConverter:
+    """Collects decoded batches, and converts many of them at once."""
+
+    def __init__(self, receive: Callable[[Rows], None], *, log_append_time: bool) -> None:
+        """``log_append_time`` is the topic's original timestamp type."""
+        self._receive = receive
+        self._log_append_time = log_append_time
+        self._batches: list[DecodedBatch] = []
+        self._size_bytes = 0
+
+    def add(self, batch: DecodedBatch) -> None:
+        """Add the next batch."""
+        self._batches.append(batch)
+        self._size_bytes += batch.size_bytes
+        if self._size_bytes >= _CONVERTED_BYTES or len(self._batches) >= _CONVERTED_BATCHES:
+            self.flush()
+
+    def flush(self) -> None:
+        """Pass on the record columns of all added batches."""
+        if self._batches:
+            rows = _rows_from(self._batches, self._log_append_time)
+            self._batches = []
+            self._size_bytes = 0
+            self._receive(rows)
+
+
+def _rows_from(batches: Sequence[DecodedBatch], log_append_time: bool) -> Rows:
     headers = [batch.header for batch in batches]
     counts = [header.record_count for header in headers]
 
@@ -62,7 +91,7 @@ def rows_from(batches: Sequence[DecodedBatch], *, log_append_time: bool) -> Rows
         schema.STARTS_BATCH: flag_array(indexes == 0),
         schema.KEY: string_array(_strings([batch.keys for batch in batches])),
         schema.VALUE: string_array(_strings([batch.values for batch in batches])),
-        schema.HEADERS: header_array(record_headers, schema.headers_type(pa.binary())),
+        schema.HEADERS: header_array(record_headers, HEADERS_TYPE),
     }
 
 

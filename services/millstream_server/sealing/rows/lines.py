@@ -1,19 +1,20 @@
 """Converts rows to the forms that the bulk parser and the search index take."""
 
 from millstream_server.logs.columns.buffers import listed
-from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.rows.groups import RecordRows
 
 
-def lines_of(rows: Rows) -> RawLines:
-    """Return the values and headers of rows."""
-    return RawLines(rows[schema.VALUE], HeaderSets.from_arrow(rows[schema.HEADERS]))
+def lines_of(records: RecordRows) -> RawLines:
+    """Return the values and headers of records."""
+    return RawLines(records.columns[schema.VALUE], records.headers)
 
 
-def indexed_texts(rows: Rows) -> list[bytes]:
-    """Return the values, and the distinct keys, header names and header values."""
-    columns = (rows[schema.KEY], *rows[schema.HEADERS].values.flatten())
-    arrays = [rows[schema.VALUE], *(column.unique() for column in columns)]
-    return [text for array in arrays for text in listed(array, b"")]
+def indexed_texts(records: RecordRows) -> list[bytes]:
+    """Return the values, and the distinct keys, header names and header values. The nanoseconds of
+    the reserved header are left out, because no query matches that header."""
+    texts = listed(records.columns[schema.VALUE], b"")
+    for column in (records.columns[schema.KEY], *records.headers.distinct.array.values.flatten()):
+        texts += listed(column.unique(), b"")
+    return texts

@@ -47,5 +47,8 @@ RECORDS = pa.schema(
     ]
 )
 
+# The columns of ``RecordRows``, which holds the headers separately.
+WITHOUT_HEADERS = tuple(name for name in RECORDS.names if name != HEADERS)
+
 # Arrays of one length, by column name.
 Rows = dict[str, pa.Array]

@@ -1,7 +1,8 @@
 """Rewrites consecutive segments as one sealed segment, to seal, merge, trim or refresh them.
 
-A first pass reads only headers, to find those that must stay. The second pass writes the outline
-and the rows. They refer to each other only by offset, so placeholders and row groups merge
+A sample of the lines determines the field columns. A first pass then reads only headers, to find
+those that must stay. The second pass writes the outline and the rows.
+ They refer to each other only by offset, so placeholders and row groups merge
 independently. The job holds about two row groups in memory, and the index.
 
 For example, to trim a sealed segment at offset 1,500, the job drops the rows below that offset. It
@@ -10,24 +11,22 @@ placeholders are copied, and so are the later row groups if the field columns st
 """
 
 from collections.abc import Iterable, Sequence
-from contextlib import closing
+from functools import lru_cache
 from itertools import chain, pairwise
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.sealing.columns.schema import FieldColumn, merged_columns
 from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
 from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.format.outline import OutlineBuilder, needed_headers
 from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
 from millstream_server.sealing.parquet.derived import field_columns, read_index
-from millstream_server.sealing.parquet.layout import STORED
 from millstream_server.sealing.parquet.reader import SealedFile
-from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
-from millstream_server.sealing.rows.from_batches import rows_from
-from millstream_server.sealing.rows.groups import between, is_full
+from millstream_server.sealing.rows.decoding import decode_batch
+from millstream_server.sealing.rows.from_batches import BatchConverter
+from millstream_server.sealing.rows.groups import RecordRows, is_full
+from millstream_server.sealing.worker.column_choice import columns_for_job
 from millstream_server.sealing.worker.erasure_jobs import remainder, row_offsets
 from millstream_server.sealing.worker.files.job_files import TargetFile, blaming, reading, writing
 from millstream_server.sealing.worker.files.sources import (
@@ -42,10 +41,6 @@ from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.erased_batches import erased_offsets
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
-# Batches are converted together, up to these limits, because each conversion has a fixed cost.
-_DECODED_BYTES = 1024 * 1024
-_DECODED_BATCHES = 2048
-
 
 def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     """Write, sync and check the three target files. Raises JobError."""
@@ -54,8 +49,9 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
         writing(files, job.target.outline) as outline,
         writing(files, job.target.index) as index,
         writing(files, job.target.parquet) as parquet,
-        closing(RowOutput(parquet, index, _inherited_columns(job, files), job.group_bytes)) as rows,
     ):
+        columns = columns_for_job(job, files)
+        rows = RowOutput(parquet, index, columns, _format_version(job, files), job.group_bytes)
         sealed = _SegmentRewriter(job, files, outline, rows).run()
         with blaming(outline.path, FailureKind.BAD_OUTPUT):
             offsets = job.sources[0].base_offset, job.sources[-1].end_offset
@@ -68,22 +64,14 @@ def rewrite(job: RewriteJob, files: Files) -> Rewritten:
     )
 
 
-def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[FieldColumn] | None:
-    """Return the field columns that suit the reusable row groups, or None to choose new ones. A
-    trim or an erasure chooses new ones, because a column's name may come from a removed line."""
-    if job.erased:
-        return None
-    known = []
+def _format_version(job: RewriteJob, files: Files) -> int:
+    """No node that still needs an earlier format can have a source in a later one."""
+    versions = [job.format_version]
     for source in job.sources:
         if isinstance(source, SealedSource):
             with reading(files, source.paths.parquet) as file:
-                sealed = SealedFile(file)
-                columns = field_columns(sealed)
-            if sealed.groups_in(0, job.start_offset):
-                return None
-            if columns is not None and is_full(sealed.manifest.record_bytes, job.group_bytes):
-                known.append((columns, sum(group.row_count for group in sealed.groups)))
-    return merged_columns(known, STORED.names) if known else None
+                versions.append(SealedFile(file).format_version)
+    return max(versions)
 
 
 class _SegmentRewriter:
@@ -98,9 +86,12 @@ class _SegmentRewriter:
         headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
         self._needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
         self._outline = OutlineBuilder(self._needed)
-        self._decoded: list[DecodedBatch] = []
-        self._decoded_bytes = 0
+        self._converter = BatchConverter(
+            lambda columns: rows.add(RecordRows.of(columns)), log_append_time=job.log_append_time
+        )
         self._undecodable: list[UndecodableBatch] = []
+        # An erasure may copy many small parts of one row group.
+        self._read_records = lru_cache(maxsize=1)(SealedFile.read_records)
 
     def run(self) -> SealedFile:
         for source in self._job.sources:
@@ -109,7 +100,7 @@ class _SegmentRewriter:
             else:
                 for batch, header in source_batches(self._files, source):
                     self._add_plain(batch, header)
-        self._flush_decoded()
+        self._converter.flush()
         self._write(self._outline.finish())
         self._outline_file.finish()
         return self._rows.finish(self._undecodable)
@@ -153,17 +144,7 @@ class _SegmentRewriter:
             self._write(self._outline.add_verbatim(batch))
         else:
             self._write(self._outline.add_placeholder(header, decoded.placeholder))
-        self._decoded.append(decoded)
-        self._decoded_bytes += decoded.size_bytes
-        if self._decoded_bytes >= _DECODED_BYTES or len(self._decoded) >= _DECODED_BATCHES:
-            self._flush_decoded()
-
-    def _flush_decoded(self) -> None:
-        if self._decoded:
-            rows = rows_from(self._decoded, log_append_time=self._job.log_append_time)
-            self._decoded = []
-            self._decoded_bytes = 0
-            self._rows.add(rows)
+        self._converter.add(decoded)
 
     # -- sealed segments -------------------------------------------------------------------------
     def _add_sealed(self, source: SealedSource) -> None:
@@ -221,12 +202,12 @@ class _SegmentRewriter:
         if not offsets:
             return
         for number in sealed.groups_in(offsets.start, offsets.stop):
-            self._flush_decoded()
+            self._converter.flush()
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
-            if is_whole and is_full(group.size_bytes, self._job.group_bytes):
+            if is_whole and is_full(group.weight_bytes, self._job.group_bytes):
                 self._rows.add_group(sealed, number, reusable[number])
             else:
-                read = sealed.read if is_whole else sealed.read_cached
-                rows = read(number, tuple(schema.RECORDS.names))
-                self._rows.add(between(rows, offsets.start, offsets.stop))
+                self._rows.add(
+                    self._read_records(sealed, number).between(offsets.start, offsets.stop)
+                )

@@ -2,7 +2,7 @@
 
 Deriving the field columns, the summaries and the bitmap means parsing the lines, so a merge reuses
 them where it can. A full row group with the same columns is copied as bytes. If the new file has
-one more column, only that field is extracted, and the bitmap is still reused.
+one more column, only that field is extracted, and the bitmap and the compressed values are reused.
 """
 
 from collections.abc import Callable, Sequence
@@ -22,20 +22,19 @@ from millstream_server.sealing.columns.arrow import (
     stored_names,
     to_arrow,
 )
-from millstream_server.sealing.columns.choice import choose_columns
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
-from millstream_server.sealing.format.manifest import UndecodableBatch
+from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION, UndecodableBatch
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.layout import Bitmap
 from millstream_server.sealing.parquet.derived import Summaries, footer_metadata, index_file
-from millstream_server.sealing.parquet.layout import STORED
+from millstream_server.sealing.parquet.footer import EncodedGroup
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.groups import RowGrouper, is_full
+from millstream_server.sealing.rows.groups import RecordRows, RowGrouper, is_full
 from millstream_server.sealing.rows.lines import indexed_texts, lines_of
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
@@ -51,80 +50,78 @@ class ReusableParts(NamedTuple):
 
 
 class RowOutput:
-    """Receives rows in offset order, and writes the Parquet file and the search index."""
+    """Receives records in offset order, and writes the Parquet file and the search index."""
 
     def __init__(
         self,
         parquet: TargetFile,
         index: TargetFile,
-        columns: Sequence[FieldColumn] | None,
+        columns: Sequence[FieldColumn],
+        format_version: int,
         group_bytes: int,
     ) -> None:
-        """If ``columns`` is None, the first row group determines the field columns."""
-        self._parquet = parquet
         self._index = index
         self._columns = columns
+        self._thins_bitmaps = format_version > FIRST_FORMAT_VERSION
         self._group_bytes = group_bytes
         self._grouper = RowGrouper(group_bytes)
-        self._writer: SealedFileWriter | None = None
+        self._writer = SealedFileWriter(parquet, arrow_fields(columns), format_version, group_bytes)
         self._bitmaps: list[Bitmap] = []
         self._summaries: list[Summaries] = []
 
-    def add(self, rows: Rows) -> None:
-        """Add any number of rows."""
-        for group in self._grouper.add({name: rows[name] for name in schema.RECORDS.names}):
-            self._write(group, ReusableParts())
+    def add(self, records: RecordRows) -> None:
+        """Add any number of records."""
+        for group in self._grouper.add(records):
+            self._write(group, ReusableParts(), {}, None)
 
     def add_group(self, source: SealedFile, number: int, reusable: ReusableParts) -> None:
         """Add a full row group. It stays as it is, unless that would leave a small one before."""
         pending_bytes = self._grouper.pending_bytes
         if pending_bytes and not is_full(pending_bytes, self._group_bytes):
-            self.add(source.read(number, schema.RECORDS.names))
+            self.add(source.read_records(number))
             return
         self._flush()
         columns, bitmap, summaries = reusable
-        has_same_columns = columns is not None and columns == self._columns
-        if bitmap and summaries and has_same_columns and self._open().can_copy(source):
+        if bitmap and summaries and columns == self._columns and self._writer.can_copy(source):
             self._bitmaps.append(bitmap)
             self._summaries.append(summaries)
-            self._open().copy(source, number)
+            self._writer.copy(source, number)
         else:
-            derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
-            self._write(source.read(number, [*schema.RECORDS.names, *derived]), reusable)
+            names = [] if columns is None else [schema.NANOS, *stored_names(columns)]
+            stored = source.read(number, names)
+            self._write(source.read_records(number), reusable, stored, source.read_encoded(number))
 
     def finish(self, undecodable: Sequence[UndecodableBatch]) -> SealedFile:
         """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
         self._flush()
-        sealed = self._open().finish(undecodable, PARSER_VERSION)
+        sealed = self._writer.finish(undecodable, PARSER_VERSION, footer_metadata(self._columns))
         self._index.write(index_file(sealed, self._bitmaps, self._summaries))
         self._index.finish()
         return sealed
 
-    def close(self) -> None:
-        """Release the Parquet writer."""
-        if self._writer is not None:
-            self._writer.close()
-
     def _flush(self) -> None:
         for group in self._grouper.finish():
-            self._write(group, ReusableParts())
+            self._write(group, ReusableParts(), {}, None)
 
-    def _open(self) -> SealedFileWriter:
-        if self._writer is None:
-            columns = self._columns or ()
-            fields = arrow_fields(columns)
-            metadata = footer_metadata(columns)
-            self._writer = SealedFileWriter(self._parquet, fields, metadata)
-        return self._writer
-
-    def _write(self, rows: Rows, reusable: ReusableParts) -> None:
-        lines = cache(lambda: ParsedLines(lines_of(rows)))
-        if self._columns is None:
-            self._columns = choose_columns(lines().raw, STORED.names)
+    def _write(
+        self,
+        records: RecordRows,
+        reusable: ReusableParts,
+        stored: Rows,
+        encoded: EncodedGroup | None,
+    ) -> None:
+        """``stored`` has the reusable columns, and ``encoded`` is the row group that had them."""
+        rows = records.columns | stored
+        lines = cache(lambda: ParsedLines(lines_of(records)))
         derived, summaries = _derive(rows, lines, self._columns, reusable)
+        lines.cache_clear()  # Parsed lines take several times the memory of their text.
         self._summaries.append(summaries)
-        self._bitmaps.append(reusable.bitmap or build_bitmap(indexed_texts(rows)))
-        self._open().write(rows | derived)
+        compressed_bytes = self._writer.write(records, stored | derived, encoded)
+        bitmap = reusable.bitmap
+        if bitmap is None:
+            texts = indexed_texts(records)
+            bitmap = build_bitmap(texts, compressed_bytes if self._thins_bitmaps else None)
+        self._bitmaps.append(bitmap)
 
 
 def _derive(

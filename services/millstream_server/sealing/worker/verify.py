@@ -36,7 +36,7 @@ def verify(job: VerifyJob, files: Files) -> Verified:
                 and group > job.first_group
             ):
                 return Verified(read_bytes, group, needs_refresh)
-            read_bytes += len(sealed.read_encoded(group))
+            read_bytes += sum(map(len, sealed.read_all_chunks(group)))
     return Verified(read_bytes, None, needs_refresh)
 
 

@@ -29,6 +29,7 @@ from millstream_server.sealing.format.jobs import (
     Source,
     UnsealJob,
 )
+from millstream_server.sealing.format.manifest import FORMAT_VERSION
 from millstream_server.storage.compaction.compaction import Replacement
 from millstream_server.storage.log.append_times import AppendTimes
 from millstream_server.storage.log.log_cleaner import LogCleaner
@@ -316,7 +317,7 @@ class LogSealer:
         return plan
 
     # -- rewriting --------------------------------------------------------------------------------
-    def begin(self, plan: SealPlan) -> StartedRewrite:
+    def begin(self, plan: SealPlan, format_version: int = FORMAT_VERSION) -> StartedRewrite:
         """Return the job for a plan. This abandons any earlier rewrite of the log."""
         files, segments = self._files, plan.segments
         files.check()
@@ -343,8 +344,16 @@ class LogSealer:
             plan.start_offset,
             self._superseded_producers(end, plan.stable_offset),
             erased=plan.erased or ErasedOffsets(),
+            format_version=format_version,
+            previous_parquet=self._parquet_before(base),
         )
         return StartedRewrite(plan, job, name._replace(seal_id=seal_id))
+
+    def _parquet_before(self, offset: int) -> str | None:
+        for segment in self._files.segments.all:
+            if isinstance(segment, SealedSegment) and segment.tail.next_offset == offset:
+                return segment.parquet_path
+        return None
 
     def remove_abandoned_files(self) -> None:
         """Remove the files that a killed broker's worker created after recovery had cleaned up."""

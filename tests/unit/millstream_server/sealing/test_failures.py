@@ -80,7 +80,7 @@ def test_a_newer_format_is_not_reported_as_corruption(monkeypatch):
     disk = Disk()
     with monkeypatch.context() as patch:
         patch.setattr(manifest, "FORMAT_VERSION", manifest.FORMAT_VERSION + 1)
-        source = disk.seal(BATCHES)
+        source = disk.seal(BATCHES, format_version=manifest.FORMAT_VERSION)
     assert disk.run(disk.fill_job(source)).kind is FailureKind.NEWER_FORMAT
 
 
@@ -117,9 +117,15 @@ def test_a_rewrite_syncs_in_steps(monkeypatch):
     assert disk.files.operations.count(("sync", source.paths.parquet)) >= 10
 
 
-def test_a_rewrite_fails_if_its_records_do_not_read_back(monkeypatch):
-    other = {"key": pa.array([b"k", b"", None])}
-    monkeypatch.setattr(writer, "to_stored", lambda rows: to_stored(rows | other))
+@pytest.mark.parametrize("part", ["key", "headers"])
+def test_a_rewrite_fails_if_its_records_do_not_read_back(part, monkeypatch):
+    def other_stored(records, *args):
+        if part == "headers":
+            return to_stored(records._replace(headers=records.headers.take([0, 0, 1])), *args)
+        columns = records.columns | {"key": pa.array([b"k", b"", None])}
+        return to_stored(records._replace(columns=columns), *args)
+
+    monkeypatch.setattr(writer, "to_stored", other_stored)
     disk = Disk()
     job = disk.job(disk.plain(BATCHES))
     assert failure(disk.run(job)) == (FailureKind.BAD_OUTPUT, job.target.parquet)
@@ -129,7 +135,7 @@ def test_a_rewrite_fails_if_its_records_do_not_read_back(monkeypatch):
 def test_a_merge_never_copies_a_corrupt_row_group():
     disk = Disk(group_bytes=32)
     source = disk.seal(BATCHES[1:])
-    group_bytes = len(disk.open(source).read_encoded(0))
+    group_bytes = sum(map(len, disk.open(source).read_all_chunks(0)))
     for position in range(len(manifest.MAGIC), group_bytes, 37):
         source = disk.seal(BATCHES[1:])
         disk.files.rot(source.paths.parquet, position, 1, cached=False)
@@ -139,7 +145,7 @@ def test_a_merge_never_copies_a_corrupt_row_group():
 def test_a_merge_fails_if_its_footer_misplaces_a_copied_row_group(monkeypatch):
     disk = Disk(group_bytes=32)
     job = disk.job(*map(disk.rewrite, disk.divided(BATCHES, [1])))
-    monkeypatch.setattr(footer, "_DATA_PAGE_POSITION", 0)
+    monkeypatch.setattr(footer, "_move", lambda *_: None)
     assert failure(disk.run(job)) == (FailureKind.BAD_OUTPUT, job.target.parquet)
 
 

@@ -14,7 +14,7 @@ from millstream.record.compression import ZSTD
 from millstream.record.wire import RawRecords
 from millstream_server.sealing.format.jobs import UnsealJob, VerifyJob
 from millstream_server.sealing.parquet.writer import SealedFileWriter
-from millstream_server.sealing.worker import row_output
+from millstream_server.sealing.worker import column_choice, row_output
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
@@ -241,6 +241,7 @@ def test_a_merge_does_not_parse_full_row_groups_again(monkeypatch):
     disk, batches = Disk(group_bytes=20_000), Batches().add(log_lines(420)).add(log_lines(420))
     parts = [disk.rewrite(part) for part in disk.divided(batches, [1])]
     monkeypatch.delattr(row_output, "lines_of")
+    monkeypatch.delattr(column_choice, "sample_lines")
     merged, names = disk.rewrite(*parts), ["level", "status", "nanos", "value"]
     assert disk.rows(merged, names) == disk.rows(parts[0], names) + disk.rows(parts[1], names)
 

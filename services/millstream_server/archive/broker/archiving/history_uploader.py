@@ -18,6 +18,7 @@ from millstream_server.archive.store.errors import StoreError
 from millstream_server.backup.format.manifest import BackupEntry
 from millstream_server.backup.loader import BackupLoader
 from millstream_server.broker.resources.jobs import run_job
+from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.format.jobs import Failed, PlainSource, RewriteJob, SealedSource
 from millstream_server.storage.model.errors import StorageError
 
@@ -130,7 +131,12 @@ class HistoryUploader(SegmentTransfers):
                 position += len(frames)
             source = PlainSource(plain.outline, position, offsets.start, offsets.stop)
             job = RewriteJob(
-                (source,), target, config.log_append_time, config.producer_expiry_ms, aborted
+                (source,),
+                target,
+                config.log_append_time,
+                config.producer_expiry_ms,
+                aborted,
+                format_version=sealed_format_for(context.broker.cluster.image.metadata_version),
             )
             result = await context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

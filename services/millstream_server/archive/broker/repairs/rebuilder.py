@@ -12,6 +12,7 @@ from millstream_server.archive.manifests.names import ObjectStem, PartitionFolde
 from millstream_server.archive.segment_upload import SegmentUpload
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.erasure.offsets import erased_in
+from millstream_server.sealing.broker.rules import sealed_format_for
 from millstream_server.sealing.format.jobs import Failed, RewriteJob, SealedSource
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import LogChangedError, StorageError
@@ -56,6 +57,7 @@ class SegmentRebuilder(ArchivedSegmentRewriter):
                 log.config.producer_expiry_ms,
                 start_offset=offsets.start,
                 erased=erased_in(erasures, *log.key).overlapping(offsets.start, offsets.stop),
+                format_version=sealed_format_for(context.broker.cluster.image.metadata_version),
             )
             result = await context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

@@ -31,7 +31,7 @@ from millstream_server.archive.store.errors import CorruptSourceError, StoreErro
 from millstream_server.broker.resources.jobs import run_job
 from millstream_server.erasure.offsets import NO_OFFSETS, ErasedOffsets
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
-from millstream_server.sealing.broker.rules import free_bytes_min
+from millstream_server.sealing.broker.rules import free_bytes_min, sealed_format_for
 from millstream_server.sealing.format.jobs import (
     Failed,
     FindErasedJob,
@@ -132,6 +132,7 @@ class ArchivedSegmentRewriter:
         erased: ErasedOffsets = NO_OFFSETS,
     ) -> ArchivedSegment:
         config = self._config
+        metadata_version = self._context.broker.cluster.image.metadata_version
         async with self._temporary(needed_bytes) as target:
             job = RewriteJob(
                 (source,),
@@ -140,6 +141,7 @@ class ArchivedSegmentRewriter:
                 config.producer_expiry_ms,
                 start_offset=upload.offsets.start,
                 erased=erased,
+                format_version=sealed_format_for(metadata_version),
             )
             result = await self._context.broker.sealing.rewrites.run(job)
             if isinstance(result, Failed):

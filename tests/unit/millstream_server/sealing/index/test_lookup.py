@@ -9,10 +9,11 @@ import pytest
 
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.sealing.index import windows
+from millstream_server.sealing.index import bitmaps, windows
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.index.writer import encode_index
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.scan.prefilter.index_lookup import lookup_for
 from tests.fakes.escaped_lines import MUTATIONS, queries_about
@@ -100,6 +101,7 @@ def test_every_raw_or_parsed_text_of_nested_and_broken_lines_is_found(seed):
         ("deadlock", WRAPPERS["journald"]("\x1b[1mdeadlock")),
         ("amount=1234567", '{"amount":1.234567e6}'),
         ("request_id=*", '{"request_id":1}'),
+        ("cart.coupon_code=*", '{"cart":{"coupon_code":1}}'),
         ("timeout OR deadlock", "deadlock"),
         ("paid deadlock", "paid deadlock"),
         ('message~"^deadlock.+"', "deadlock found"),
@@ -159,6 +161,41 @@ def test_short_ids_have_few_false_candidates_in_row_groups_of_any_size():
     file = Ranges(data)
     assert candidates(groups[4][9].decode(), SearchIndex(file, IDENTITY)) == [4]
     assert file.read_bytes < len(data) / 10
+
+
+def traced_requests(random):
+    def address():
+        return ".".join(str(random.randrange(256)) for _ in range(4))
+
+    return [(random.randbytes(16).hex(), address(), random.randrange(10**6)) for _ in range(1500)]
+
+
+def test_bitmaps_of_every_thinning_share_a_file_and_keep_trace_ids_and_addresses_selective(
+    monkeypatch,
+):
+    random = Random(1)
+    groups = [traced_requests(random) for _ in windows.THINNINGS]
+    built = []
+    for thinning, requests in enumerate(groups):
+        monkeypatch.setattr(bitmaps, "_thinning_for", lambda *_, chosen=thinning: chosen)
+        lines = ["trace={} client={} took={}ms".format(*request) for request in requests]
+        built.append(build_bitmap([*map(str.encode, lines), bytes(200_000)], 0))
+    assert len(built[-1].bits) < 0.6 * len(built[0].bits)
+    index = opened(encode_index(IDENTITY, built, {}))
+    assert index.bitmaps() == built
+    for group, requests in enumerate(groups):
+        texts = [[text] for trace, ip, took in requests[:20] for text in (trace, ip, f"={took}ms")]
+        assert TextLookup(texts).candidates(index, [group]) == [group]
+    absent = traced_requests(random)[:100]
+    assert not any(candidates(trace, index) for trace, _, _ in absent)
+    assert sum(len(candidates(ip, index)) for _, ip, _ in absent) < 0.01 * len(absent) * len(groups)
+
+
+def test_a_bitmap_shrinks_with_the_compressed_values():
+    random = Random(1)
+    texts = [b"%s %s" % (random.randbytes(16).hex().encode(), b"paid " * 100) for _ in range(1500)]
+    assert build_bitmap(texts, 100_000) == build_bitmap(texts)
+    assert 10_000 < len(build_bitmap(texts, 60_000).bits) < 12_600
 
 
 def test_the_bitmap_of_random_text_is_bounded():

@@ -1,0 +1,95 @@
+"""Chooses the encodings and the compression of a row group, and has pyarrow apply them. No I/O.
+
+zstd's level 9 takes about seven times as long as level 1. It saves a fifth on most logs, but
+nothing on lines that differ mainly in random ids, so a sample decides. Only a full row group is
+compressed hard. Merges copy such a group, but compress the rows of a small one again.
+"""
+
+from collections.abc import Collection, Mapping
+from inspect import signature
+from io import BytesIO
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from millstream_server.logs.columns.buffers import numbers_of, strings_of
+from millstream_server.sealing.parquet.footer import EncodedGroup
+from millstream_server.sealing.rows import schema
+
+# On log lines with random ids, level 1 is faster than the default of 3, and its output is smaller.
+FAST_LEVEL = 1
+_HARD_LEVEL = 9
+# zstd treats inputs of up to 256 KiB differently, so a smaller sample would predict little. On
+# lines with random ids, the sample saves about 6 %, although the whole row group saves nothing.
+_SAMPLE_BYTES = 512 * 1024
+_SAMPLE_SAVING_MIN = 0.075
+# Readers always read whole column chunks, which compress best as one page. Later versions of
+# pyarrow also limit the rows of a page.
+_PAGE_LIMITS = {"data_page_size": 8 * 1024 * 1024}
+if "max_rows_per_page" in signature(pq.write_table).parameters:
+    _PAGE_LIMITS["max_rows_per_page"] = 1 << 30
+_ASCENDING = (schema.OFFSET, schema.TIMESTAMP, schema.APPEND_TIME, schema.CREATE_TIME)
+_REPETITIVE = (
+    schema.KEY,
+    schema.LENGTH,
+    schema.LEADER_EPOCH,
+    f"{schema.HEADERS}.list.element.name",
+    f"{schema.HEADERS}.list.element.value",
+)
+_NANOS_PER_MICROSECOND = 1000
+
+
+def level_for(values: pa.Array) -> int:
+    """Return the zstd level for a full row group with these values."""
+    sample = _page_sample(values)
+    fast_bytes = len(pa.Codec("zstd", FAST_LEVEL).compress(sample))
+    hard_bytes = len(pa.Codec("zstd", _HARD_LEVEL).compress(sample))
+    return _HARD_LEVEL if hard_bytes <= (1 - _SAMPLE_SAVING_MIN) * fast_bytes else FAST_LEVEL
+
+
+def _page_sample(values: pa.Array) -> bytes:
+    """Return some values from the middle, each after its length, as a page stores them."""
+    bounds, data, _ = strings_of(values)
+    start = max(int(bounds[0]), (int(bounds[0]) + int(bounds[-1]) - _SAMPLE_BYTES) // 2)
+    text = np.frombuffer(data[start : bounds[-1]][:_SAMPLE_BYTES], np.uint8)
+    first, end = bounds.searchsorted((start, start + len(text))).tolist()
+    lengths = np.diff(bounds[first : end + 1]).astype("<u4")
+    places = np.repeat(bounds[first:end] - start, lengths.itemsize)
+    return np.insert(text, places, lengths.view(np.uint8)).tobytes()
+
+
+def encode_group(table: pa.Table, field_names: Collection[str], level: int) -> EncodedGroup:
+    """Encode the stored columns of a row group, which include these field columns."""
+    repetitive = [*_REPETITIVE, *field_names]
+    bit_packed = [*_ASCENDING]
+    if (numbers_of(table[schema.NANOS].chunk(0)) % _NANOS_PER_MICROSECOND).any():
+        bit_packed.append(schema.NANOS)
+    else:
+        repetitive.append(schema.NANOS)
+    # pyarrow writes to memory, so that it never sees an error of the disk.
+    file = BytesIO()
+    pq.write_table(
+        table,
+        file,
+        row_group_size=table.num_rows,
+        compression="zstd",
+        compression_level=level,
+        # Version 2 would not compress the levels that say which row each header belongs to.
+        data_page_version="1.0",
+        use_dictionary=repetitive,
+        column_encoding=dict.fromkeys(bit_packed, "DELTA_BINARY_PACKED"),
+        write_statistics=[schema.OFFSET, schema.TIMESTAMP],
+        write_page_checksum=True,
+        store_schema=False,
+        **_PAGE_LIMITS,
+    )
+    return EncodedGroup.only_one_of(file.getvalue())
+
+
+def empty_file(file_schema: pa.Schema, metadata: Mapping[bytes, bytes]) -> bytes:
+    """Return a Parquet file with key-value metadata and no row group."""
+    file = BytesIO()
+    with pq.ParquetWriter(file, file_schema, store_schema=False) as writer:
+        writer.add_key_value_metadata(metadata)
+    return file.getvalue()

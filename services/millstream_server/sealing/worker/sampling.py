@@ -1,0 +1,115 @@
+"""Takes a sample of the lines that a rewrite will write, from all of its sources.
+
+The sample never has an aborted, deleted or erased line, because its field names become the names of
+columns.
+"""
+
+from bisect import bisect_left
+from contextlib import suppress
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import Numbers, numbers_of, taken
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.format.jobs import PlainSource, RewriteJob, SealedSource
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.decoding import decode_batch
+from millstream_server.sealing.rows.from_batches import BatchConverter
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.worker.files.job_files import reading
+from millstream_server.sealing.worker.files.sources import source_batches
+from millstream_server.storage.batches.aborted_batches import AbortedBatches
+
+_LINES_MAX = 1024
+# A sample of long lines has fewer of them.
+_BYTES_MAX = 4 * 1024 * 1024
+_GOLDEN_RATIO = (5**0.5 - 1) / 2
+
+
+def sample_lines(job: RewriteJob, files: Files) -> RawLines:
+    """Return up to 1,024 lines. Raises JobError."""
+    sampler = _LineSampler(job, files)
+    for source in job.sources:
+        if isinstance(source, SealedSource):
+            sampler.add_sealed(source)
+        else:
+            sampler.add_plain(source)
+    return sampler.lines()
+
+
+def _spread_offsets(job: RewriteJob) -> list[int]:
+    """Return evenly spread offsets. A fixed step would miss most lines of a periodic log."""
+    offsets = range(max(job.start_offset, job.sources[0].base_offset), job.sources[-1].end_offset)
+    chosen = set(offsets[:_LINES_MAX])
+    if len(offsets) > _LINES_MAX:
+        shares = (step * _GOLDEN_RATIO % 1 for step in range(_LINES_MAX))
+        chosen = {offsets[int(share * len(offsets))] for share in shares}
+    if job.erased:
+        chosen = {offset for offset in chosen if not job.erased.overlapping(offset, offset + 1)}
+    return sorted(chosen)
+
+
+class _LineSampler:
+    """Decodes the batches and row groups that have one of the chosen offsets."""
+
+    def __init__(self, job: RewriteJob, files: Files) -> None:
+        self._job = job
+        self._files = files
+        self._offsets = _spread_offsets(job)
+        self._aborted = AbortedBatches(job.aborted)
+        self._parts: list[RawLines] = []
+        # Each chosen offset adds its share of the bytes, so that the later sources get theirs.
+        self._allowed_bytes = 0
+
+    def add_plain(self, source: PlainSource) -> None:
+        converter = BatchConverter(self._add_decoded, log_append_time=False)
+        for batch, header in source_batches(self._files, source):
+            if header.is_control or not header.record_count or self._aborted.transaction_of(header):
+                continue
+            if self._chosen_in(header.base_offset, header.next_offset):
+                with suppress(ValueError):  # The rewrite lists the batch as undecodable.
+                    converter.add(decode_batch(batch, header))
+        converter.flush()
+
+    def add_sealed(self, source: SealedSource) -> None:
+        with reading(self._files, source.paths.parquet) as file:
+            sealed = SealedFile(file)
+            for number, group in enumerate(sealed.groups):
+                end_offset = min(group.next_offset, source.end_offset)
+                chosen = self._chosen_in(group.first_offset, end_offset)
+                if chosen:
+                    rows = sealed.read(number, (schema.OFFSET, schema.VALUE))
+                    lines = RawLines(rows[schema.VALUE], sealed.read_header_sets([number]))
+                    self._add(lines.take(_indexes_of(rows, chosen)))
+
+    def lines(self) -> RawLines:
+        if not self._parts:
+            return RawLines.of([])
+        values = pa.concat_arrays([part.values for part in self._parts])
+        return RawLines(values, HeaderSets.concatenated([part.headers for part in self._parts]))
+
+    def _chosen_in(self, start_offset: int, end_offset: int) -> list[int]:
+        offsets = self._offsets
+        return offsets[bisect_left(offsets, start_offset) : bisect_left(offsets, end_offset)]
+
+    def _add_decoded(self, rows: Rows) -> None:
+        indexes = _indexes_of(rows, self._offsets)
+        headers = HeaderSets.from_arrow(taken(rows[schema.HEADERS], indexes))
+        self._add(RawLines(taken(rows[schema.VALUE], indexes), headers))
+
+    def _add(self, lines: RawLines) -> None:
+        sizes = lines.sizes + lines.headers.sizes(0)
+        self._allowed_bytes += _BYTES_MAX * len(lines) // len(self._offsets)
+        kept = lines.take(np.flatnonzero(sizes.cumsum() - sizes < self._allowed_bytes))
+        self._allowed_bytes -= int(sizes[: len(kept)].sum())
+        if len(kept):
+            # The sample must not keep the headers of the other lines in memory.
+            self._parts.append(RawLines(kept.values, HeaderSets.concatenated([kept.headers])))
+
+
+def _indexes_of(rows: Rows, offsets: list[int]) -> Numbers:
+    return np.flatnonzero(np.isin(numbers_of(rows[schema.OFFSET]), offsets))

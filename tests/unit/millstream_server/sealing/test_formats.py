@@ -1,0 +1,189 @@
+"""Both formats of a sealed segment return the same records, and stored files stay usable.
+
+Release 0.4.0 wrote the golden files of format 1. Both folders have the ``pushed_batches``.
+"""
+
+from pathlib import Path
+from random import Random
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from msgspec.structs import astuple
+
+from millstream_server.erasure.offsets import ErasedOffsets, ErasedRun
+from millstream_server.sealing.broker.rules import sealed_format_for
+from millstream_server.sealing.format.jobs import SealedPaths, SealedSource
+from millstream_server.sealing.index.layout import HEADER
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.sealing.index.reader import SearchIndex
+from millstream_server.sealing.parquet import encoding, writer
+from tests.fakes.pushed_batches import pushed_batches, pushed_headers, trace_id
+from tests.fakes.sealed_files import Batches, Disk, rows_in
+
+pytestmark = pytest.mark.slow
+
+GOLDEN = Path(__file__).parent / "golden"
+LINE_COUNT = 1200
+MARKS = (
+    b"1,0,0",
+    b"1,0,5",
+    b"1,0,999999",
+    b"1,0,007",
+    b"9,9,12",
+    b",1",
+    b"3",
+    b"",
+    None,
+    b"\xff,4",
+)
+
+
+def golden(disk, version):
+    paths = SealedPaths("/golden.outline", "/golden.parquet", "/golden.search")
+    for path in astuple(paths):
+        content = (GOLDEN / f"format-{version}" / path[1:]).read_bytes()
+        disk.files.open(path, create=True).write(0, [content])
+    return SealedSource(paths, 0, LINE_COUNT)
+
+
+def index_of(disk, source):
+    return SearchIndex(disk.files.open(source.paths.index), disk.open(source).id)
+
+
+def assert_finds_traces(disk, source, numbers):
+    sealed = disk.open(source)
+    index = index_of(disk, source)
+    for number in numbers:
+        found = TextLookup([[trace_id(number)]]).candidates(index, range(len(sealed.groups)))
+        assert found == [*sealed.groups_in(number, number + 1)]
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_stored_segment_can_be_read_searched_merged_and_erased(version):
+    disk = Disk(group_bytes=80_000)
+    source = golden(disk, version)
+    batches = pushed_batches(2 * LINE_COUNT)
+    expected = rows_in(batches)
+    assert rows_in(disk.filled(source)) == expected[:LINE_COUNT]
+    assert_finds_traces(disk, source, [*range(0, LINE_COUNT, 50), 5000])
+    assert any(index_of(disk, source).thinnings) == (version == 2)
+
+    merged = disk.rewrite(source, disk.seal(batches[12:]))
+    assert rows_in(disk.filled(merged)) == expected
+    assert_finds_traces(disk, merged, range(0, 2 * LINE_COUNT, 50))
+
+    erased = disk.rewrite(source, erased=ErasedOffsets([ErasedRun(5, 6, 1)]), format_version=1)
+    assert disk.open(erased).format_version == version
+    assert rows_in(disk.filled(erased)) == expected[:5] + expected[6:LINE_COUNT]
+
+
+def test_a_cluster_that_may_have_a_node_of_0_4_writes_the_files_of_that_release():
+    disk = Disk()
+    source = disk.seal(pushed_batches(), format_version=sealed_format_for(9))
+    _, parquet, index = disk.contents(source)
+    _, old_parquet, old_index = disk.contents(golden(disk, 1))
+    names = ["offset", "key", "value", "headers", "nanos", "headers_bytes"]
+    assert pq.read_table(pa.BufferReader(parquet), columns=names) == pq.read_table(
+        pa.BufferReader(old_parquet), columns=names
+    )
+    assert disk.open(source).format_version == 1
+    assert HEADER.unpack_from(index)[:2] == HEADER.unpack_from(old_index)[:2]
+    assert sealed_format_for(10) == 2
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("seed", range(3))
+def test_any_headers_are_returned_exactly(seed, version):
+    random = Random(seed)
+
+    def any_headers():
+        names = random.choices(["a", "", "é", "__stream__"], k=random.randrange(3))
+        names += ["__stream__"] * random.randrange(2)
+        return [(name, random.choice(MARKS)) for name in names]
+
+    batches = Batches()
+    for set_count in (1, 4, 100, 6):
+        sets = [any_headers() for _ in range(set_count)]
+        batches.add([b"x" * 40] * 100, headers=random.choices(sets, k=100))
+    batches.add([b"x" * 40] * 100)
+    batches.add([b"x" * 40] * 100, headers=list(map(pushed_headers, range(100))))
+    disk = Disk(group_bytes=4800, format_version=version)
+    source = disk.seal(batches)
+    expected = rows_in(batches)
+    assert rows_in(disk.filled(source)) == expected
+    sealed = disk.open(source)
+    groups = range(len(sealed.groups))
+    lists = [row["headers"] for row in expected]
+    assert sealed.read_groups(groups, ["headers"])["headers"].to_pylist() == lists
+    assert sealed.read_header_sets(groups).to_arrow().to_pylist() == lists
+
+
+def test_other_readers_get_the_labels_and_the_nanoseconds_of_every_row():
+    disk = Disk()
+    batches = pushed_batches(100).add([b"binary"] * 2, headers=[[("a", b"\xff")], [("a", None)]])
+    table = pq.read_table(pa.BufferReader(disk.contents(disk.seal(batches))[1]))
+    *pushed, binary, null = table.to_pylist()
+    for number, row in enumerate(pushed):
+        *labels, (_, mark) = pushed_headers(number)
+        pairs = [(pair["name"], pair["value"].encode()) for pair in row["headers"]]
+        assert pairs == [*labels, ("__stream__", b"2,0,0")]
+        assert b"2,0,%d" % row["nanos"] == mark
+    assert (binary["headers"], binary["headers_bytes"]) == (
+        None,
+        [{"name": b"a", "value": b"\xff"}],
+    )
+    assert (null["headers"], null["headers_bytes"]) == ([{"name": "a", "value": None}], None)
+
+
+def test_labels_take_almost_no_space_and_do_not_shrink_the_row_groups():
+    labelled = pushed_batches()
+    plain = Batches().add([row["value"] for row in rows_in(labelled)])
+    disk = Disk(group_bytes=30_000)
+    sealed, other = disk.open(disk.seal(labelled)), disk.open(disk.seal(plain))
+    assert [group.row_count for group in sealed.groups] == [each.row_count for each in other.groups]
+    read_bytes = sum(size for _, size in sealed.chunk_ranges([0], ["headers"]))
+    assert read_bytes < 6 * sealed.groups[0].row_count
+
+
+def test_large_headers_still_limit_a_row_group():
+    disk = Disk(group_bytes=10_000)
+    source = disk.seal(Batches().add([b"x"] * 200, headers=[[("a", b"y" * 1000)]] * 200))
+    assert max(group.size_bytes for group in disk.open(source).groups) < 4.5 * 10_000
+
+
+def test_headers_that_differ_in_every_row_are_stored_once():
+    ids = [trace_id(number).encode() for number in range(2000)]
+    disk = Disk()
+    source = disk.seal(Batches().add([b"x"] * len(ids), headers=[[("id", each)] for each in ids]))
+    assert len(disk.contents(source)[1]) < 26 * len(ids)
+
+
+def test_a_sample_decides_whether_values_are_compressed_hard():
+    random = Random(1)
+    phrases = [b"the order", b"was paid", b"was sent to", b"the customer", b"failed with", b"ok"]
+    sentences = [b" ".join(random.choices(phrases, k=10)) for _ in range(4000)]
+    ids = [random.randbytes(40).hex().encode() for _ in range(4000)]
+    assert encoding.level_for(pa.array(sentences)) > encoding.FAST_LEVEL
+    assert encoding.level_for(pa.array(ids)) == encoding.FAST_LEVEL
+    assert encoding.level_for(pa.array([None, b""], pa.binary())) == encoding.FAST_LEVEL
+
+
+def test_merges_compress_each_value_hard_only_once(monkeypatch):
+    hard_values = []
+
+    def encode_group(table, names, level):
+        if level > encoding.FAST_LEVEL:
+            hard_values.extend(map(str.encode, filter(None, table["value"].to_pylist())))
+        return encoding.encode_group(table, names, level)
+
+    monkeypatch.setattr(writer, "level_for", lambda _: 9)
+    monkeypatch.setattr(writer, "encode_group", encode_group)
+    batches = pushed_batches(400).add([b"region=eu number=%d" % number for number in range(900)])
+    disk = Disk(group_bytes=30_000)
+    *small, large = map(disk.rewrite, disk.divided(batches, [1, 2, 3, 4]))
+    assert len(hard_values) == 900
+    merged = disk.rewrite(disk.rewrite(*small), large)
+    assert disk.rows(merged, ["status"])[0] == {"status": 200}
+    assert sorted(hard_values) == sorted(row["value"] for row in rows_in(batches))
+    assert rows_in(disk.filled(merged)) == rows_in(batches)
