@@ -9,7 +9,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.search.results.fields.merge import FieldTotals
-from millstream_server.search.results.fields.tallying.members import NAME_LENGTH_MAX
+from millstream_server.search.results.fields.tallying.names import NAME_LENGTH_MAX
 from millstream_server.search.service import Searches
 
 _TOP_MAX = 1000

@@ -5,7 +5,6 @@ access line in its member ``log``.
 """
 
 import re
-from collections.abc import Collection
 from functools import cache, lru_cache
 from typing import Any, NamedTuple
 
@@ -85,12 +84,6 @@ def recognize(text: str) -> Layer | None:
     if not (_FORMAT_PART(text) or _FORMAT_START(text)):
         return None
     return _json_layer(text) or logfmt_layer(text) or text_layer(text, only_wrappers=False)
-
-
-def texts_with_layers(messages: Collection[str]) -> list[str]:
-    """Return the messages whose visible text has a known format."""
-    possible = {*filter(_FORMAT_PART, messages), *filter(_FORMAT_START, messages)}
-    return [text for text in possible if recognize(visible_text(text))]
 
 
 def layers_from(outermost: Layer | None) -> list[Layer]:

@@ -1,40 +1,43 @@
 """Tallies the fields of the hits of one scan. No I/O."""
 
-import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
-from itertools import compress, islice
-from operator import itemgetter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import compress, islice, repeat
 from typing import Any
 
 import numpy as np
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine, as_text
+from millstream_server.logs.columns.lists import lengths_of, mask_of
+from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.line.folding import fold
+from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.search.language.groups import label_for
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
-from millstream_server.search.results.fields.tallying.lookup import fields_in
+from millstream_server.search.results.fields.tallying.lookup import FoundField, fields_in
 from millstream_server.search.results.fields.tallying.members import is_constant
+from millstream_server.search.results.fields.tallying.names import TOPIC
 from millstream_server.search.results.fields.tallying.packed_ids import PackedIds
 from millstream_server.search.results.fields.tallying.pruning import (
     FIELDS_MAX,
     SPELLINGS_MAX,
-    identity,
     surplus_fields,
     values_per_field,
 )
 from millstream_server.search.results.fields.tallying.records import DecodedRecords
-from millstream_server.search.scan.collectors import BulkCollector
-from millstream_server.search.scan.source import Candidate
-from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.search.results.fields.tallying.spellings import identities
+from millstream_server.search.results.portions import portion_of
+from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.search.scan.selected_rows import SelectedRows
 
-# The lines that are decoded together should fit into the processor's cache.
-_BLOCK_LINES = 1024
-_BLOCK_BYTES = 512 * 1024
+# The values of a portion take about twenty times its size in memory.
+_PORTION_LINES = 16_384
+_PORTION_BYTES = 2 << 20
+# Lines can have these fields without any member of their names.
+_ALWAYS_COUNTED = (*ALIASES, TOPIC)
 # A scan stops at these sizes.
-_COUNTED_FIELDS_MAX = 10 * FIELDS_MAX
+_COUNTED_FIELDS_MAX = 3 * FIELDS_MAX
 _COUNTED_VALUES_MAX = 250_000
 # The values in a response. Even long ones must fit into a message.
 _SENT_VALUES_MAX = 10_000
@@ -42,9 +45,6 @@ _SENT_PER_FIELD_MAX = 1000
 # A field with more values cannot be exact anyway, and merging its rare values takes time.
 _SENT_OF_MANY = 250
 _SENT_SPELLINGS_MAX = 4000
-_VALUE = itemgetter(3)
-# Finds the lines that may be numbers with another notation.
-_UNUSUAL_NUMBER = re.compile(r"\n(-?[0-9](?:[0-9]*+\.|e)[-+e0-9]++)(?=\n)")
 
 
 class _Tally:
@@ -59,65 +59,71 @@ class _Tally:
         self.omitted_ids = 0
         self.is_duplicate = True
 
-    def count(self, column: Sequence[Any]) -> None:
+    def add(self, found: FoundField, *, with_values: bool) -> None:
+        self.lines += found.lines
+        self.types.update(found.types)
+        self.is_duplicate &= found.is_duplicate
+        if not with_values:
+            return
+        if found.counts:
+            self._unpack_ids()
+            self.values.update(found.counts)
+        for column in found.columns:
+            self._count(column)
+
+    def _unpack_ids(self) -> None:
+        if self.ids.count:
+            self.values = self.ids.counts()
+            self.ids = PackedIds()
+
+    def _count(self, column: Sequence[Any]) -> None:
         if self.ids.count or not (self.values or is_constant(column)):
             if not column or self.ids.add(column):
                 return
-            self.values = self.ids.counts()
-            self.ids = PackedIds()
+            self._unpack_ids()
         if is_constant(column):
             self.values[column[0]] += len(column)
         else:
             self.values.update(column)
 
 
-class FieldCollector(BulkCollector):
+class FieldCollector(LineCollector):
     """Counts exactly, and drops rare values only from its response."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
-        self._topic = request.topic
         self._asked = request.fields.listing
         self._with_prefixes = request.fields.with_prefixes
-        self._records: list[Fields] = []
-        self._lines: dict[int, ParsedLine] = {}
-        self._size_bytes = 0
         self._tallies: dict[str, _Tally] = defaultdict(_Tally)
         self._total_lines = 0
         self._unnamed_lines = 0
+        self._dropped_field_lines = 0
         self._spellings_left = _SENT_SPELLINGS_MAX
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Take a record that matches."""
-        if line is not None:
-            self._lines[len(self._records)] = line
-        self._extend([fields])
-
-    def add_all(self, hits: Sequence[Candidate]) -> None:
-        """Take several records that match."""
-        self._extend([fields for _, _, _, _, fields in hits])
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take a portion of the rows that match, and return its length."""
+        rows = portion_of(rows, _PORTION_LINES, _PORTION_BYTES)
+        records = DecodedRecords(rows, with_prefixes=self._with_prefixes)
+        self._total_lines += len(rows)
+        names: Collection[str] = self._asked.fields
+        if not names:
+            names = [*_ALWAYS_COUNTED, *self._chosen_names(records.value_counts)]
+            self._unnamed_lines += int(records.is_unnamed.sum())
+        found_fields = fields_in(records, names, marks_duplicates=not self._asked.fields)
+        for name, found in found_fields.items():
+            self._tallies[name].add(found, with_values=self._asked.top > 0)
+        value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
+        self.is_full |= value_count > _COUNTED_VALUES_MAX
+        return len(rows)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the tallies into a response."""
-        self._count_block()
         tallies = self._tallies
         result = response.fields
         result.total_lines = self._total_lines
         result.unnamed_lines = self._unnamed_lines
-        lines = {
-            name: min(tally.types.total(), self._total_lines) for name, tally in tallies.items()
-        }
-        for name in surplus_fields(lines):
-            result.dropped_field_lines = max(result.dropped_field_lines, lines[name])
-            del tallies[name]
+        self._drop_surplus({name: tally.types.total() for name, tally in tallies.items()})
+        result.dropped_field_lines = self._dropped_field_lines
         for tally in tallies.values():
             if tally.ids.count:
                 # One more value than can be sent shows the largest dropped count.
@@ -132,32 +138,30 @@ class FieldCollector(BulkCollector):
             self._write_values(field, self._labels(tally), values_max)
             field.distinct_values += tally.omitted_ids
 
-    def _extend(self, records: list[Fields]) -> None:
-        self._records += records
-        self._size_bytes += sum(map(len, filter(None, map(_VALUE, records))))
-        if len(self._records) >= _BLOCK_LINES or self._size_bytes >= _BLOCK_BYTES:
-            self._count_block()
+    def _chosen_names(self, value_counts: dict[str, int]) -> set[str]:
+        """Return the other names to count in a portion. If there are too many, some are dropped
+        first. The scan then stops, because the figures of its fields must be exact."""
+        names = value_counts.keys() - _ALWAYS_COUNTED
+        if len(names | self._tallies.keys()) <= _COUNTED_FIELDS_MAX:
+            return names
+        counts = Counter(value_counts)
+        counts.update({name: tally.types.total() for name, tally in self._tallies.items()})
+        for name in _ALWAYS_COUNTED:
+            del counts[name]
+        self.is_full = True
+        return names.difference(self._drop_surplus(counts))
 
-    def _count_block(self) -> None:
-        if not self._records:
-            return
-        records = DecodedRecords(
-            self._topic, self._records, self._lines, with_prefixes=self._with_prefixes
+    def _drop_surplus(self, value_counts: Mapping[str, int]) -> list[str]:
+        """Drop the fields that a response cannot hold, and return their names."""
+        limited = map(min, value_counts.values(), repeat(self._total_lines))
+        lines = dict(zip(value_counts, limited, strict=True))
+        surplus = surplus_fields(lines)
+        self._dropped_field_lines = max(
+            [self._dropped_field_lines, *map(lines.__getitem__, surplus)]
         )
-        self._records = []
-        self._lines = {}
-        self._size_bytes = 0
-        self._total_lines += len(records.rows)
-        self._unnamed_lines += 0 if self._asked.fields else len(records.unnamed)
-        for name, found in fields_in(records, self._asked.fields).items():
-            tally = self._tallies[name]
-            tally.lines += found.lines
-            tally.types.update(found.types)
-            tally.is_duplicate &= found.is_duplicate
-            for column in found.columns if self._asked.top else ():
-                tally.count(column)
-        value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
-        self.is_full = len(self._tallies) > _COUNTED_FIELDS_MAX or value_count > _COUNTED_VALUES_MAX
+        for name in self._tallies.keys() & surplus:
+            del self._tallies[name]
+        return surplus
 
     def _labels(self, tally: _Tally) -> dict[str, int]:
         """Return the count for each spelling of the wanted values."""
@@ -165,12 +169,12 @@ class FieldCollector(BulkCollector):
         if tally.types.keys() == {"number"} and set(map(type, counts)) == {int}:
             counts = dict(zip(map(str, counts), counts.values(), strict=True))
         elif tally.types.keys() != {"string"}:
-            counts = _regrouped(counts, map(as_text, counts))
+            counts = _regrouped(counts, _texts(list(counts)))
         part = fold(self._asked.value_contains)
         if part:
             counts = {text: count for text, count in counts.items() if part in fold(text)}
         if max(map(len, counts), default=0) > ABBREVIATION_LENGTH or not "".join(counts).isascii():
-            counts = _regrouped(counts, map(label_for, counts))
+            counts = _regrouped(counts, _fitting(list(counts)))
         return counts
 
     def _write_values(self, field: pb.ScannedField, labels: dict[str, int], limit: int) -> None:
@@ -197,31 +201,38 @@ class FieldCollector(BulkCollector):
 
 
 def _regrouped(counts: dict[Any, int], keys: Iterable[str]) -> dict[str, int]:
-    sums: dict[str, int] = {}
-    for key, count in zip(keys, counts.values(), strict=True):
-        sums[key] = sums.get(key, 0) + count
-    return sums
+    codes, distinct = numbered(keys, len(counts))
+    sums = np.bincount(codes, list(counts.values()), len(distinct)).astype(np.int64)
+    return dict(zip(distinct, sums.tolist(), strict=True))
+
+
+def _texts(values: list[Any]) -> list[str]:
+    """Return ``as_text`` for values other than booleans."""
+    return list(map(str, map({None: "null"}.get, values, values)))
+
+
+def _fitting(texts: list[str]) -> list[str]:
+    """Return ``label_for`` for each text."""
+    may_change = (lengths_of(texts) > ABBREVIATION_LENGTH) | ~mask_of(map(str.isascii, texts))
+    for index in np.flatnonzero(may_change).tolist():
+        texts[index] = label_for(texts[index])
+    return texts
 
 
 def _by_value(labels: dict[str, int]) -> tuple[dict[str, int], dict[str, list[str]]]:
     """Return the count of each value under its most frequent spelling, and its other spellings."""
-    if _are_distinct(labels):
+    values = identities(list(labels))
+    if len(set(values)) == len(labels):
         return labels, {}
+    codes, _ = numbered(values, len(values))
+    has_variants = (np.bincount(codes)[codes] > 1).tolist()
     groups = defaultdict(list)
-    for label in sorted(labels, key=labels.__getitem__, reverse=True):
-        groups[identity(label)].append(label)
-    totals = {group[0]: sum(map(labels.__getitem__, group)) for group in groups.values()}
-    return totals, {group[0]: group[1:] for group in groups.values() if len(group) > 1}
-
-
-def _are_distinct(labels: dict[str, int]) -> bool:
-    """True if all labels are certainly different values. This is much faster than ``identity``."""
-    joined = "\n".join(labels)
-    if "…" in joined or joined.count("\n") >= len(labels):
-        return False
-    folded = fold(joined)
-    texts = labels.keys() if folded == joined else set(folded.split("\n"))
-    numbers = _UNUSUAL_NUMBER.findall(f"\n{folded}\n")
-    changed = [plain for number in numbers if (plain := identity(number)) != number]
-    is_unique = len(texts) == len(labels) and len(set(changed)) == len(changed)
-    return is_unique and texts.isdisjoint(changed)
+    for label, value in compress(zip(labels, values, strict=True), has_variants):
+        groups[value].append(label)
+    totals = dict(labels)
+    variants = {}
+    for group in groups.values():
+        label, *others = sorted(group, key=labels.__getitem__, reverse=True)
+        totals[label] += sum(map(totals.pop, others))
+        variants[label] = others
+    return totals, variants

@@ -14,7 +14,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import LineField
 from millstream_server.search.language.groups import condition_for
 from millstream_server.search.language.values import quoted_name
-from millstream_server.search.results.fields.tallying.members import PREFIXES
+from millstream_server.search.results.fields.tallying.names import PREFIXES
 from millstream_server.search.results.fields.tallying.pruning import (
     SPELLINGS_MAX,
     identity,

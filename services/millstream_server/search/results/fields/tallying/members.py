@@ -1,21 +1,25 @@
-"""Turns many objects into columns of their values, without running Python code for each value."""
+"""Holds the named values of many lines as columns.
 
-from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
-from itertools import chain, repeat
-from operator import countOf
+Wide lines can have millions of names, of which a listing keeps a thousand. Values therefore wait in
+``MixedMembers``, where a name costs only a count. Only a chosen name gets a ``Member``.
+"""
+
+from collections.abc import Container, Hashable, Iterator, Sequence
+from itertools import compress, pairwise, repeat
+from types import NoneType
 from typing import Any, NamedTuple
 
-from msgspec import UNSET
+import numpy as np
 
-from millstream_server.logs.line.fields import NESTED, as_text
-from millstream_server.logs.line.layers import MESSAGE
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import Objects, mask_of, objects_of
+from millstream_server.logs.columns.parsing.members.flat import MISSING
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.line.formats.json_object import JsonNumber, RepeatedValues
 
-NAME_LENGTH_MAX = 200
-#: Members are named without these prefixes, which a query also accepts.
-PREFIXES = tuple(f"{key}." for key in (*NESTED, MESSAGE))
-# This many rows usually show that a key is optional.
-_SAMPLE_ROWS = 16
+#: The class of every value. ``MixedMembers.kinds`` has indexes in this tuple.
+KINDS = (str, int, JsonNumber, bool, NoneType, dict, list, RepeatedValues, type(MISSING))
+_BOOLEAN_TEXTS = ("false", "true")
 
 
 class Part(NamedTuple):
@@ -27,110 +31,107 @@ class Part(NamedTuple):
     has_types: bool = False
     #: These names, and the names within them, only repeat other fields.
     duplicates: tuple[str, ...] = ()
-    #: Its values count only if no other part has the name, even as an object.
-    is_uncertain: bool = False
+    #: Its values replace those that the pairs of the same text give.
+    is_logfmt: bool = False
+
+
+PAIRS = Part("pairs")
+#: These values count only if no other part of the line has the name, even as an object.
+READINGS = Part("readings")
+HEADERS = Part("headers")
 
 
 class Member(NamedTuple):
-    """The values of one type that some lines have in the same place."""
+    """The values of one type that some lines have under one name in the same part."""
 
     part: Part
-    path: tuple[str, ...]
-    #: The name under which a query finds the values.
     name: str
-    rows: Sequence[int]
-    #: One for each row. Booleans are converted to text.
+    #: A row may repeat.
+    rows: Integers
+    #: One for each row, unless there are ``codes``. Booleans are converted to text.
     values: Sequence[Any]
-    kind: type
-    #: The class of the outermost list around the values. Within a list, rows may repeat.
-    within: type | None = None
+    kind: type = str
+    in_array: bool = False
+    #: The index of each row's value. Only texts that many lines share have these.
+    codes: Integers | None = None
 
     @property
     def is_duplicate(self) -> bool:
         """True if the part's format shows these values under another name."""
         return any(f"{self.name}.".startswith(f"{name}.") for name in self.part.duplicates)
 
+    def texts(self) -> Sequence[str]:
+        """Return ``as_text`` for the value of each row."""
+        if self.codes is not None:
+            return list(map(self.values.__getitem__, self.codes.tolist()))
+        if self.kind is NoneType:
+            return list(repeat("null", len(self.rows)))
+        return list(map(str, self.values)) if self.kind is int else self.values
 
-def members_of(part: Part, rows: Sequence[int], objects: Sequence[Any]) -> Iterator[Member]:
-    """Yield the innermost members of one object for each row. A member whose name is already too
-    long is not opened."""
-    return _innermost([Member(part, (), "", rows, objects, dict)])
-
-
-def members_in_columns(
-    part: Part, rows: Sequence[int], columns: dict[str, list[Any]]
-) -> Iterator[Member]:
-    """Like ``members_of``, given the value or ``UNSET`` that each row has for each key."""
-    indexes = list(range(len(rows)))
-    is_whole = rows == indexes
-    for key, column in columns.items():
-        if UNSET not in column[:_SAMPLE_ROWS] and _has_one_type(column):
-            groups: Iterable[_Group] = [(type(column[0]), rows, column)]
-        else:
-            present = [index for index in indexes if column[index] is not UNSET]
-            own = present if is_whole else [rows[index] for index in present]
-            groups = _by_type(own, [column[index] for index in present])
-        for kind, own_rows, values in groups:
-            yield from _innermost([Member(part, (key,), key, own_rows, values, kind)])
+    def only(self, is_kept: Mask) -> "Member":
+        """Return some of the values."""
+        if is_kept.all():
+            return self
+        if self.codes is not None:
+            return self._replace(rows=self.rows[is_kept], codes=self.codes[is_kept])
+        values = list(compress(self.values, is_kept.tolist()))
+        return self._replace(rows=self.rows[is_kept], values=values)
 
 
-def _innermost(pending: list[Member]) -> Iterator[Member]:
-    while pending:
-        member = pending.pop()
-        if len(member.name) > NAME_LENGTH_MAX:
-            yield member
-        elif member.kind is dict:
-            pending += _in_objects(member)
-        elif issubclass(member.kind, list):
-            pending += _in_lists(member)
-        elif member.kind is bool:
-            yield member._replace(values=list(map(as_text, member.values)))
-        else:
-            yield member
+def member_of(part: Part, name: str, rows: Integers, values: list[Any], kind: type) -> Member:
+    """Return a member for values as JSON has them."""
+    if kind is bool:
+        values = list(map(_BOOLEAN_TEXTS.__getitem__, values))
+    return Member(part, name, rows, values, kind)
+
+
+class MixedMembers(NamedTuple):
+    """Values with any names and types. Each array has an element for each value."""
+
+    part: Part
+    rows: Integers
+    name_codes: Integers
+    #: The name for each code. It may have names without values, and equal names.
+    names: Sequence[str]
+    #: The values, or else the distinct texts to which ``value_codes`` refer.
+    values: Objects
+    #: None if all values are texts.
+    kinds: Integers | None = None
+    in_array: "Mask | None" = None
+    value_codes: Integers | None = None
+
+    def members(self, names: Container[str]) -> Iterator[Member]:
+        """Yield the members that have one of these names."""
+        is_wanted = mask_of(map(names.__contains__, self.names))
+        indexes = np.flatnonzero(is_wanted[self.name_codes])
+        keys = self.name_codes[indexes].astype(np.int64) * len(KINDS)
+        keys += 0 if self.kinds is None else self.kinds[indexes]
+        keys += keys + (0 if self.in_array is None else self.in_array[indexes])
+        # NumPy sorts short integers in linear time.
+        order = keys.astype(np.min_scalar_type(keys.max(initial=0))).argsort(kind="stable")
+        indexes = indexes[order]
+        starts = np.flatnonzero(np.diff(keys[order], prepend=-1)).tolist()
+        for start, end in pairwise([*starts, len(indexes)]):
+            yield self._member(indexes[start:end])
+
+    def _member(self, indexes: Integers) -> Member:
+        first = indexes.item(0)
+        name = self.names[self.name_codes.item(first)]
+        rows = self.rows[indexes]
+        if self.value_codes is not None:
+            texts: Any = self.values
+            return Member(self.part, name, rows, texts, codes=self.value_codes[indexes])
+        kind = str if self.kinds is None else KINDS[self.kinds.item(first)]
+        member = member_of(self.part, name, rows, self.values[indexes].tolist(), kind)
+        is_in_array = self.in_array is not None and self.in_array.item(first)
+        return member._replace(in_array=True) if is_in_array else member
+
+
+def as_objects(items: Sequence[Any]) -> Objects:
+    """Return a sequence as an array."""
+    return objects_of(items, len(items))
 
 
 def is_constant(column: Sequence[Any]) -> bool:
     """True if there are values, and all are equal. Comparing them is faster than hashing them."""
     return bool(column) and column[0] == column[-1] and column.count(column[0]) == len(column)
-
-
-def _in_objects(outer: Member) -> Iterator[Member]:
-    part = outer.part
-    path = outer.path
-    within = outer.within
-    is_root = not path or (len(path) == 1 and path[0] in NESTED)
-    prefix = "" if is_root or (path == (MESSAGE,) and not within) else f"{outer.name}."
-    for keys, rows, objects in _grouped(map(tuple, outer.values), outer.rows, outer.values):
-        for key, column in zip(keys, zip(*map(dict.values, objects), strict=True), strict=True):
-            for kind, own_rows, values in _by_type(rows, column):
-                yield Member(part, (*path, key), prefix + key, own_rows, values, kind, within)
-
-
-def _in_lists(outer: Member) -> Iterator[Member]:
-    rows = list(chain.from_iterable(map(repeat, outer.rows, map(len, outer.values))))
-    within = outer.within or outer.kind
-    for kind, own_rows, values in _by_type(rows, list(chain.from_iterable(outer.values))):
-        yield outer._replace(rows=own_rows, values=values, kind=kind, within=within)
-
-
-_Group = tuple[Any, Sequence[int], Sequence[Any]]
-
-
-def _has_one_type(values: Sequence[Any]) -> bool:
-    return bool(values) and countOf(map(type, values), type(values[0])) == len(values)
-
-
-def _by_type(rows: Sequence[int], values: Sequence[Any]) -> Iterable[_Group]:
-    if _has_one_type(values):
-        return [(type(values[0]), rows, values)]
-    return _grouped(map(type, values), rows, values)
-
-
-def _grouped(
-    keys: Iterable[Hashable], rows: Sequence[int], values: Sequence[Any]
-) -> Iterator[_Group]:
-    groups = defaultdict(list)
-    for index, key in enumerate(keys):
-        groups[key].append(index)
-    for key, indexes in groups.items():
-        yield key, [rows[index] for index in indexes], [values[index] for index in indexes]

@@ -1,151 +1,270 @@
-"""Finds every named value in some records. Plain JSON is decoded in bulk, and the rest parsed."""
+"""Finds every named value in some records: in their layers, pairs, keys and headers."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from functools import cache
-from operator import itemgetter
-from typing import Any
+from collections.abc import Collection, Iterator
+from functools import cache, cached_property
+from itertools import chain, compress, repeat
+from operator import attrgetter
+from typing import Any, NamedTuple
 
+import numpy as np
+
+from millstream_server.logs.columns.buffers import listed, string_array, taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import (
+    Objects,
+    are_texts,
+    containing,
+    identical_to,
+    lengths_of,
+    mask_of,
+)
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
+from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.table import Cells, Integers
+from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.line.fields import Fields, ParsedLine
-from millstream_server.logs.line.formats.json_object import gathered
-from millstream_server.logs.line.formats.rows import JsonFormat
-from millstream_server.logs.line.layers import JSON, KEYED_ROWS, MESSAGE
-from millstream_server.logs.line.streams import without_mark
+from millstream_server.logs.line.formats.rows import Format, JsonFormat
+from millstream_server.logs.line.formats.stack_traces import stack_trace_in
+from millstream_server.logs.line.layers import (
+    JSON,
+    KEYED_ROWS,
+    LOGFMT,
+    MESSAGE,
+    MESSAGE_KEYS,
+    object_layer,
+)
+from millstream_server.search.results.fields.tallying.flattening import FlatValues
+from millstream_server.search.results.fields.tallying.headers import header_members
 from millstream_server.search.results.fields.tallying.members import (
-    NAME_LENGTH_MAX,
+    PAIRS,
+    READINGS,
     Member,
     Part,
-    is_constant,
-    members_in_columns,
-    members_of,
+    as_objects,
 )
-from millstream_server.search.results.fields.tallying.plain_json import single_layer_objects
-from millstream_server.storage.batches import kafka_records
+from millstream_server.search.results.fields.tallying.names import (
+    NAME_LENGTH_MAX,
+    RESERVED_NAMES,
+    TOPIC,
+)
+from millstream_server.search.results.fields.tallying.pairs import add_pairs, logfmt_members
+from millstream_server.search.results.portions import stored_cells
+from millstream_server.search.scan.selected_rows import SelectedRows
 
-TOPIC = "@topic"
-# A query cannot refer to a line's own field of such a name.
-_RESERVED = ("", TOPIC, "@pattern")
-_HEADERS_PREFIX = "headers."
-_PLAIN = Part("plain", has_types=True)
-_PAIRS = Part("pairs")
-_READINGS = Part("readings", is_uncertain=True)
-_KEY = Part("key")
-HEADERS = Part("headers")
-_PREFIXED_HEADERS = Part("headers", duplicates=("headers",))
+KEY = Part("key")
+_TOPIC = Part("topic", has_types=True)
+# A text without these is visible as it is, and has no stack trace.
+_UNUSUAL_PARTS = ("\n", "\r", "\x1b", "#033", "\ufeff")
+
+
+class LineMessages(NamedTuple):
+    """The first of ``ParsedLine.messages`` for some rows."""
+
+    texts: Objects
+    #: False for an object without a message.
+    is_present: Mask
+    #: The unsure rows, and those whose message has a stack trace.
+    needs_parser: Mask
 
 
 class DecodedRecords:
     """Some records of a topic. A *row* is the index of one of them."""
 
-    def __init__(
-        self,
-        topic: str,
-        records: Sequence[kafka_records.Fields],
-        lines: dict[int, ParsedLine],
-        *,
-        with_prefixes: bool,
-    ) -> None:
-        """``lines`` has the rows that are already parsed. ``with_prefixes`` adds names such as
-        ``attributes.user`` as duplicates."""
-        self._topic = topic
-        self._records = records
-        self._lines = lines
-        self.rows = range(len(records))
-        members: list[Member] = []
-        plain: list[int] = []
-        for objects, rows in single_layer_objects([record[3] or b"" for record in records]):
-            plain += rows
-            columns = objects.columns()
-            if columns:
-                members += members_in_columns(_PLAIN, rows, columns)
-            else:
-                members += members_of(_PLAIN, rows, objects.objects)
-        #: The rows that are not just a JSON object.
-        self.parsed = set(self.rows).difference(plain) if len(plain) < len(records) else set()
+    def __init__(self, rows: SelectedRows, *, with_prefixes: bool) -> None:
+        """``with_prefixes`` adds names such as ``attributes.user`` as duplicates."""
+        self._rows = rows
+        self._lines: dict[int, ParsedLine] = {}
+        #: The rows that only the line parser can read.
+        self.is_unsure = rows.lines.layers.is_unsure
         #: The rows with fields that no query can name.
-        self.unnamed = {row for row in self.parsed if self.line(row).is_too_deep}
-        self.members: dict[str, list[Member]] = defaultdict(list)
-        members += self._others()
-        for member in (*members, *_prefixed(members if with_prefixes else []), *self._envelopes()):
-            if member.name in self.members or _is_usable(member.name):
-                self.members[member.name].append(member)
-            else:
-                self.unnamed.update(member.rows)
-        topics = [topic] * len(records)
-        self.members[TOPIC] = [Member(_PLAIN, (), TOPIC, self.rows, topics, str)]
+        self.is_unnamed: Mask = np.zeros(len(rows), bool)
+        self._found = found = FlatValues(len(rows), with_prefixes=with_prefixes)
+        for depth, groups in enumerate(rows.lines.layers.depths):
+            for group in groups:
+                self._add_layers(depth, group.only(~self.is_unsure[group.rows]))
+        add_pairs(found, rows.lines.pairs, ~self.is_unsure)
+        self._add_unsure_lines()
+        found.mixed += header_members(rows.headers)
+        found.members += self._keys()
+        #: The rows in which a name may stand for an object.
+        self.has_objects = found.has_objects
+        #: The number of values with each name that a query can use.
+        self.value_counts = self._count_names()
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def members(self, names: Collection[str]) -> dict[str, list[Member]]:
+        """Return the members that have one of these names."""
+        wanted = self.value_counts.keys() & names
+        members = defaultdict(list)
+        from_mixed = chain.from_iterable(mixed.members(wanted) for mixed in self._found.mixed)
+        for member in chain(self._found.members, from_mixed):
+            if member.name in wanted:
+                members[member.name].append(member)
+        topics = [self._rows.context.topic]
+        zeros = np.zeros(len(self), np.intp)
+        members[TOPIC] = [Member(_TOPIC, TOPIC, np.arange(len(self)), topics, codes=zeros)]
+        return dict(members)
 
     def line(self, row: int) -> ParsedLine:
         """Return a row as a line."""
         if row not in self._lines:
-            self._lines[row] = ParsedLine(self._topic, *self._records[row][2:])
+            _, _, key, value, headers = self._rows.record(row)
+            self._lines[row] = ParsedLine(self._rows.context.topic, key, value, headers)
         return self._lines[row]
 
-    def _others(self) -> Iterator[Member]:
-        parts: dict[Part, dict[int, Fields]] = defaultdict(dict)
-        for row in self.parsed:
-            line = self.line(row)
-            for depth, layer in enumerate(line.layers):
-                is_json = layer.format is JSON or isinstance(layer.format, JsonFormat)
-                parts[_layer_part(depth, is_json, layer.inner_key, layer.lifted_keys)][row] = (
-                    layer.fields
-                )
-            if "=" in line.free_text or "{" in line.free_text:
-                parts[_PAIRS][row], parts[_READINGS][row] = line.pairs()
-        for part, objects in parts.items():
-            yield from members_of(part, list(objects), list(objects.values()))
+    def cells(self, name: str) -> Cells:
+        """Return the stored or extracted cells of a field that ``has_cells``."""
+        return stored_cells(self._rows, name) or self._rows.lines.cells(name)
 
-    def _envelopes(self) -> Iterator[Member]:
-        """Yield the keys and the headers, which are usually the same in all records."""
-        for position, find in ((2, _in_keys), (4, _in_headers)):
-            column = list(map(itemgetter(position), self._records))
-            if not is_constant(column):
-                yield from find(column)
+    @cached_property
+    def messages(self) -> LineMessages:
+        """The innermost message of each row."""
+        return _messages_of(self._rows.lines.layers)
+
+    def _add_layers(self, depth: int, group: LayerGroup) -> None:
+        members = group.members
+        for part, layers in _by_part(depth, group):
+            if group.format is LOGFMT and not isinstance(members, JsonObjects):
+                self._found.mixed.append(logfmt_members(part, layers))
                 continue
-            for member in find(column[:1]):
-                for value in member.values:
-                    yield member._replace(rows=self.rows, values=[value] * len(column))
+            if isinstance(members, JsonObjects):
+                columns = members.columns()
+                if columns is None:
+                    objects = _at(list(members.objects), layers.indexes)
+                    self._found.add_objects(part, layers.rows, objects)
+                    continue
+            else:
+                columns = {key: list(members.values(key)) for key in members.keys}
+            own = {key: _at(column, layers.indexes) for key, column in columns.items()}
+            self._found.add_columns(part, layers.rows, own)
+
+    def _add_unsure_lines(self) -> None:
+        parts: dict[Part, dict[int, Fields]] = defaultdict(dict)
+        for row in np.flatnonzero(self.is_unsure).tolist():
+            line = self.line(row)
+            self.is_unnamed[row] = line.is_too_deep
+            for depth, layer in enumerate(line.layers):
+                part = _layer_part(depth, layer.format, layer.inner_key, layer.lifted_keys)
+                parts[part][row] = layer.fields
+            if "=" in line.free_text or "{" in line.free_text:
+                parts[PAIRS][row], parts[READINGS][row] = line.pairs()
+        for part, objects in parts.items():
+            self._found.add_objects(part, np.array(list(objects)), list(objects.values()))
+
+    def _keys(self) -> Iterator[Member]:
+        keys = self._rows.block.keys
+        if keys is None:
+            return
+        own = listed(taken(string_array(keys), self._rows.rows), None)
+        has_key = ~identical_to(own, None)
+        present: Iterator[Any] = compress(own, has_key.tolist())
+        texts = list(map(bytes.decode, present, repeat("utf-8"), repeat("replace")))
+        if texts:
+            yield Member(KEY, "key", np.flatnonzero(has_key), texts)
+
+    def _count_names(self) -> dict[str, int]:
+        """Count the values with usable names, and mark the rows of the others as unnamed."""
+        found = self._found
+        names = [member.name for member in found.members]
+        counts = [lengths_of([member.rows for member in found.members])]
+        for mixed in found.mixed:
+            names += mixed.names
+            counts.append(np.bincount(mixed.name_codes, minlength=len(mixed.names)))
+        codes, distinct = numbered(names, len(names))
+        totals = np.bincount(codes, np.concatenate(counts), len(distinct)).astype(np.int64)
+        is_usable = mask_of(map(str.isprintable, distinct))
+        is_usable &= lengths_of(distinct) <= NAME_LENGTH_MAX
+        is_usable &= ~mask_of(map(RESERVED_NAMES.__contains__, distinct))
+        unusable = set(compress(distinct, (~is_usable & (totals > 0)).tolist()))
+        if unusable:
+            self._mark_unnamed(unusable)
+        is_used = is_usable & (totals > 0)
+        return dict(
+            zip(compress(distinct, is_used.tolist()), totals[is_used].tolist(), strict=True)
+        )
+
+    def _mark_unnamed(self, names: set[str]) -> None:
+        for member in self._found.members:
+            self.is_unnamed[member.rows] |= member.name in names
+        for mixed in self._found.mixed:
+            has_name = mask_of(map(names.__contains__, mixed.names))[mixed.name_codes]
+            self.is_unnamed[mixed.rows[has_name]] = True
 
 
-def _in_keys(keys: list[Any]) -> Iterator[Member]:
-    texts = {row: _text(key) for row, key in enumerate(keys) if key is not None}
-    if texts:
-        yield Member(_KEY, (), "key", list(texts), list(texts.values()), str)
+def _at(items: list[Any], indexes: Integers) -> list[Any]:
+    """Return the items at some ascending indexes."""
+    return items if len(indexes) == len(items) else list(map(items.__getitem__, indexes.tolist()))
 
 
-def _in_headers(column: list[Any]) -> Iterator[Member]:
-    lists = [tuple(without_mark(headers)) for headers in column]
-    objects = {
-        headers: gathered((name, _text(value)) for name, value in headers if value is not None)
-        for headers in set(lists)
-    }
-    for member in members_of(HEADERS, range(len(lists)), list(map(objects.get, lists))):
-        prefixed = member._replace(name=_HEADERS_PREFIX + member.name)
-        if member.name.startswith(_HEADERS_PREFIX) or member.name in _RESERVED:
-            yield prefixed
-        else:
-            yield member
-            yield prefixed._replace(part=_PREFIXED_HEADERS)
+def _messages_of(chains: LayerChains) -> LineMessages:
+    texts = chains.texts.copy()
+    is_present = np.ones(len(texts), bool)
+    is_inner = np.zeros(len(texts), bool)
+    for depth, groups in enumerate(chains.depths):
+        for group in groups:
+            has_inner = ~identical_to(group.inner.tolist(), None)
+            texts[group.rows[has_inner]] = group.inner[has_inner]
+            is_inner[group.rows[has_inner]] = True
+            if depth == 0:
+                is_present[group.rows] = has_inner
+    unusual = np.flatnonzero(containing(texts.tolist(), _UNUSUAL_PARTS))
+    changing = unusual[is_inner[unusual]]
+    texts[changing], _ = visible_texts(texts[changing])
+    needs_parser = chains.is_unsure.copy()
+    needs_parser[unusual] |= mask_of(map(stack_trace_in, texts[unusual]))
+    return LineMessages(texts, is_present, needs_parser)
 
 
-def _prefixed(members: list[Member]) -> Iterator[Member]:
-    for member in members:
-        name = ".".join(member.path)
-        if name != member.name:
-            yield member._replace(name=name, part=member.part._replace(duplicates=(name,)))
+def _by_part(depth: int, group: LayerGroup) -> Iterator[tuple[Part, LayerGroup]]:
+    """Divide layers by the members that only repeat their message or their lifted fields."""
+    for lifted_keys, layers in _by_lifted_keys(group):
+        for inner_key, own in _by_inner_key(layers):
+            if len(own.rows):
+                yield _layer_part(depth, group.format, inner_key, lifted_keys), own
+
+
+def _by_lifted_keys(group: LayerGroup) -> Iterator[tuple[tuple[str, ...], LayerGroup]]:
+    if group.format is not JSON or group.spells_names:  # Only the line parser lifts fields.
+        yield (), group
+        return
+    assert isinstance(group.members, JsonObjects)
+    layers = map(object_layer, as_objects(group.members.objects)[group.indexes])
+    codes, distinct = numbered(map(attrgetter("lifted_keys"), layers), len(group.rows))
+    for code, lifted_keys in enumerate(distinct):
+        yield lifted_keys, group.only(codes == code)
+
+
+def _by_inner_key(group: LayerGroup) -> Iterator[tuple[str | None, LayerGroup]]:
+    """The key ``message`` repeats nothing, so it may be returned as None."""
+    if isinstance(group.format, JsonFormat):
+        yield group.format.keys[0], group
+        return
+    keys = [key for key in MESSAGE_KEYS if key in group.members.keys]
+    if group.format in (JSON, LOGFMT) and keys != [MESSAGE]:
+        for key in keys:
+            has_key = are_texts(group.values(key))
+            yield key, group.only(has_key)
+            group = group.only(~has_key)
+    yield None, group
+
+
+def _layer_part(depth: int, row: Format, inner_key: str | None, lifted: tuple[str, ...]) -> Part:
+    return Part(depth, _is_json(row), _duplicates(inner_key, lifted), is_logfmt=row is LOGFMT)
 
 
 @cache
-def _layer_part(depth: int, is_json: bool, inner_key: str | None, lifted: tuple[str, ...]) -> Part:
-    duplicates = [inner_key]
+def _duplicates(inner_key: str | None, lifted: tuple[str, ...]) -> tuple[str, ...]:
+    names = [inner_key]
     for _, _, row in KEYED_ROWS:
         if row.keys == lifted:
-            duplicates += row.trace_key, *map(".".join, row.lifted.values())
-    return Part(depth, is_json, tuple(name for name in duplicates if name and name != MESSAGE))
+            names += row.trace_key, *map(".".join, row.lifted.values())
+    return tuple(name for name in names if name and name != MESSAGE)
 
 
-def _is_usable(name: str) -> bool:
-    return len(name) <= NAME_LENGTH_MAX and name.isprintable() and name not in _RESERVED
-
-
-def _text(data: bytes) -> str:
-    return data.decode("utf-8", "replace")
+def _is_json(row: Format) -> bool:
+    return row is JSON or isinstance(row, JsonFormat)

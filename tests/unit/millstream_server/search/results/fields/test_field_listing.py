@@ -18,11 +18,11 @@ from millstream_server.search.language.values import digest
 from millstream_server.search.list_fields import list_fields
 from millstream_server.search.results.fields import collector as field_counts
 from millstream_server.search.results.fields import merge as totals
-from millstream_server.search.results.fields.tallying import pruning
+from millstream_server.search.results.fields.tallying import lookup, pruning, records
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.memory_search import MemoryCluster
-from tests.fakes.odd_lines import odd_lines
+from tests.fakes.odd_lines import SAMPLE_TEXTS, odd_lines
 from tests.fakes.sealed_search import SealedLog, UnsealedLog
 from tests.fakes.stored_batches import stored_batch
 from tests.log_formats import WRAPPERS
@@ -59,14 +59,14 @@ def counts(field):
     return {value.value: value.count for value in field.values}
 
 
-def batches_of(values, headers=None):
+def batches_of(values, headers=None, size=200):
     rows = enumerate(zip(values, headers or [()] * len(values), strict=True))
-    records = [(row, NOW_MS + row, None, value, list(own)) for row, (value, own) in rows]
-    return [stored_batch(records[at : at + 20]) for at in range(0, len(records), 20)]
+    stored = [(row, NOW_MS + row, None, value, list(own)) for row, (value, own) in rows]
+    return [stored_batch(stored[at : at + size]) for at in range(0, len(stored), size)]
 
 
 async def check_against_the_parser(values, headers=None):
-    result = await listing(UnsealedLog(batches_of(values, headers)), top=1000)
+    result = await listing(UnsealedLog(batches_of(values, headers, len(values))), top=1000)
     rows = zip(values, headers or [()] * len(values), strict=True)
     lines = [ParsedLine("logs", None, *row) for row in rows]
     assert result.total_lines == len(lines)
@@ -114,7 +114,7 @@ async def test_a_listing_depends_neither_on_sealing_nor_on_chunks(query, tmp_pat
         line = {"level": ("info", "error")[number % 2], "service": "web", "n": number % 7}
         values.append(json.dumps(line).encode())
         headers.append(())
-    batches, until = batches_of(values, headers), str(NOW_MS + 650)
+    batches, until = batches_of(values, headers, 20), str(NOW_MS + 650)
     expected = await listing(UnsealedLog(batches), query, until=until)
     unsealed, sealed = UnsealedLog(batches), SealedLog(tmp_path, batches, group_bytes=30_000)
     unsealed.is_late, sealed.is_late = lambda: random.random() < 0.05, lambda: random.random() < 0.5
@@ -287,3 +287,56 @@ async def test_a_list_of_many_long_values_fits_into_a_message():
 async def test_one_line_with_other_headers_stays_apart_in_a_sealed_file(odd, tmp_path):
     batches = batches_of([b"line"] * 3, [[("ab", b"")], odd, [("ab", b"")]])
     assert await listing(SealedLog(tmp_path, batches)) == await listing(UnsealedLog(batches))
+
+
+def calls_of(module, name, monkeypatch):
+    calls = []
+    function = getattr(module, name)
+    monkeypatch.setattr(module, name, lambda *given: calls.append(given) or function(*given))
+    return calls
+
+
+@pytest.mark.parametrize(
+    "spell",
+    [
+        lambda names: json.dumps({"msg": "snapshot", **dict.fromkeys(names, 1)}),
+        lambda names: json.dumps({"msg": "snapshot", **{name: {"n": 1} for name in names}}),
+        lambda names: " ".join(["msg=snapshot", *(f"{name}=1" for name in names)]),
+    ],
+    ids=["json", "nested", "logfmt"],
+)
+async def test_the_surplus_names_of_wide_lines_are_dropped_before_their_values_are_counted(
+    spell, monkeypatch
+):
+    monkeypatch.setattr(pruning, "FIELDS_MAX", 40)
+    monkeypatch.setattr(field_counts, "_COUNTED_FIELDS_MAX", 120)
+    counted = calls_of(lookup, "FoundField", monkeypatch)
+    texts = [spell([f"m{line}_{key}" for key in range(500)]) for line in range(4)]
+    result = await listing(UnsealedLog(batches_of([text.encode() for text in texts])))
+    assert len(counted) < 60
+    assert result.total_lines == 4
+    assert 1 <= result.omitted_field_lines <= 2
+    assert counts({field.name: field for field in result.fields}["message"]) == {"snapshot": 4}
+
+
+async def test_the_fields_of_usual_lines_are_listed_without_the_line_parser(monkeypatch):
+    parsed = calls_of(records, "ParsedLine", monkeypatch)
+    texts = [
+        *(text for text in SAMPLE_TEXTS if "\n" not in text and "\\n" not in text),
+        '{"msg":"paid","tags":["a","b"],"user":{"id":7}}',
+        "12:00:00 INFO found [Order(id=1, n=2), Order(id=2, n=2)]",
+    ]
+    values = [text.encode() for text in texts] * 20
+    headers = [[("service", b"shop"), ("pod", b"a")]] * len(values)
+    result = await listing(UnsealedLog(batches_of(values, headers, len(values))))
+    found = {field.name: counts(field) for field in result.fields}
+    assert (found["tags"], found["n"]) == ({"a": 20, "b": 20}, {"2": 20})
+    assert found["pod"] == {"a": len(values)}
+    assert len(parsed) < len(values) // 20
+
+
+async def test_keys_are_listed_beside_members_of_that_name():
+    keys = (b"a", None, b"b", b"a")
+    stored = [(row, NOW_MS, key, b'{"key":"a"}' * (row % 2), []) for row, key in enumerate(keys)]
+    [field] = (await listing(UnsealedLog([stored_batch(stored)]), fields=["key"])).fields
+    assert (counts(field), field.lines) == ({"a": 3, "b": 1}, 4)
