@@ -8,6 +8,8 @@ so this module imports neither NumPy nor Arrow. ``text_column`` runs them.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+import msgspec
+
 from millstream_server.logs.columns.cells import CellReadings
 
 
@@ -35,7 +37,7 @@ class TextTest(NamedTuple):
     kernel: TextPattern | NumberBound | None = None
 
 
-class CellTest(NamedTuple):
+class CellTest(msgspec.Struct, frozen=True):
     """An argument for ``CellTable.test`` that accepts a cell with an accepted text."""
 
     text_test: TextTest

@@ -39,22 +39,23 @@ class HasTemplate:
     def __init__(self, text: str, on_field: Term, *, is_exact: bool) -> None:
         self._text = text
         self._template = None if is_exact else Phrase.of(text)
-        self._on_field = on_field
+        self.on_field = on_field
 
-    def matches(self, line: ParsedLine) -> bool:
-        signature = signature_of(line)
+    def accepts(self, signature: Signature) -> bool:
+        """True if the lines with this signature match."""
         if signature.text == self._text:
             return True
         template = None if signature.is_exception else self._template
-        if template and template.covers(Phrase.of(signature.text)):
-            return True
-        return self._on_field.matches(line)
+        return bool(template and template.covers(Phrase.of(signature.text)))
+
+    def matches(self, line: ParsedLine) -> bool:
+        return self.accepts(signature_of(line)) or self.on_field.matches(line)
 
     def decide(self, table: CellTable) -> MatchVerdict:
         return table.undecided()
 
     def matched_texts(self, line: ParsedLine) -> Iterator[str]:
-        return self._on_field.matched_texts(line)
+        return self.on_field.matched_texts(line)
 
     def required(self) -> Requirements:
         if self._text.startswith("{"):  # A format may have renamed the members of the object.

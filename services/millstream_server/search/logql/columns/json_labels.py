@@ -60,6 +60,7 @@ class JsonLabels:
     def values(self, name: str) -> LabelValues:
         """Return one label."""
         found = LabelValues.missing(len(self._rows))
+        columns: Iterator[LabelValues]
         if self._stage.extractions:
             paths = [path for label, path in self._stage.extractions if label == name]
             columns = map(self._values_at, paths)

@@ -21,11 +21,11 @@ from millstream_server.logs.line.fields import ZERO_IDS, ParsedLine
 from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
-from millstream_server.search.language.terms import Exists, FieldTerm, MatchesPattern, ValueTerm
+from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
 from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
 from millstream_server.search.scan.filtering.line_block import LineBlock
 
-Condition = FieldTerm | InGroup
+Condition = ValueTerm | Exists | ComparesLevel | InGroup
 
 _KEY = "key"
 # Each set of required literals costs a pass over the lines.

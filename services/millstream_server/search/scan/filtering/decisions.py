@@ -16,12 +16,6 @@ from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.search.language.terms import AllOf, AnyOf, Not, Term, Words
-from millstream_server.search.logql.columns.matching import (
-    verdict_of_labels,
-    verdict_of_line_filters,
-)
-from millstream_server.search.logql.columns.processed_columns import LineColumns
-from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.scan.filtering.conditions import (
     Condition,
     condition_by_bytes,
@@ -148,9 +142,10 @@ def _by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
         return words_by_bytes(term, block)
     if isinstance(term, Condition):
         return condition_by_bytes(term, block)
-    if isinstance(term, Pipeline):
-        return verdict_of_line_filters(term, block.texts)
-    return block.undecided()
+    # Loading LogQL and the log patterns would delay the first search of every worker.
+    from millstream_server.search.scan.filtering.other_terms import other_by_bytes
+
+    return other_by_bytes(term, block)
 
 
 def _by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
@@ -159,8 +154,6 @@ def _by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
         return words_by_parsing(term, block)
     if isinstance(term, Condition):
         return condition_by_parsing(term, block)
-    if isinstance(term, Pipeline):
-        lines = LineColumns(len(block), block.topic, lambda: block.texts, block.label_cells)
-        return verdict_of_labels(term, lines)
-    fields = dict.fromkeys(condition.field.name for condition in term.conditions())
-    return term.decide(block.lines.table(list(fields)))
+    from millstream_server.search.scan.filtering.other_terms import other_by_parsing
+
+    return other_by_parsing(term, block)

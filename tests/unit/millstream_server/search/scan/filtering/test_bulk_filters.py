@@ -11,6 +11,7 @@ from millstream_server.logs.columns.buffers import binary_array
 from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.line.streams import PushedStream
+from millstream_server.logs.patterns.signatures import signature_of
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.logql.pipeline.pipeline import pipeline_for
@@ -138,6 +139,7 @@ def awkward_query(random, records):
             field + random.choice(CONDITIONS),
             field + random.choice(("=", "===")) + quoted(value),
             odd_query(random),
+            f"@pattern{random.choice(('=', '==='))}{quoted(signature_of(line).text)}",
         ]
     )
 
@@ -198,6 +200,7 @@ def test_no_usual_line_is_left_open(wrapper):
     for query in (
         *("error", 'NOT "timed out"', "order*ms", "word=<502>", r'message~"^order \d+"', "key=*"),
         *('message="no stock"', "message!=*retry*", "exception=*", "exception~KeyError", "sql=x*"),
+        '@pattern="order <*> timed out after <*> ms"',
         *("@topic=logs level>=warning", 'message==="no stock"', "user=kim OR service=mail"),
     ):
         assert not check(parse_query(query), records, [b"k"] * 150, query, lines), query

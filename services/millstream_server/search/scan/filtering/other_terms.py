@@ -1,0 +1,42 @@
+"""Decides LogQL's pipelines, log patterns, and the terms that only cells can decide."""
+
+from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.lists import mask_of
+from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+from millstream_server.search.language.templates import HasTemplate
+from millstream_server.search.language.terms import Term
+from millstream_server.search.logql.columns.matching import (
+    verdict_of_labels,
+    verdict_of_line_filters,
+)
+from millstream_server.search.logql.columns.processed_columns import LineColumns
+from millstream_server.search.logql.pipeline.pipeline import Pipeline
+from millstream_server.search.scan.filtering.conditions import Condition, condition_by_bytes
+from millstream_server.search.scan.filtering.line_block import LineBlock
+
+
+def other_by_bytes(term: Term, block: LineBlock) -> MatchVerdict:
+    """Decide the lines whose spelling suffices."""
+    if isinstance(term, Pipeline):
+        return verdict_of_line_filters(term, block.texts)
+    return block.undecided()
+
+
+def other_by_parsing(term: Term, block: LineBlock) -> MatchVerdict:
+    """Decide lines that ``other_by_bytes`` has left open."""
+    if isinstance(term, Pipeline):
+        lines = LineColumns(len(block), block.topic, lambda: block.texts, block.label_cells)
+        return verdict_of_labels(term, lines)
+    if isinstance(term, HasTemplate):
+        return _by_signatures(term, block)
+    fields = dict.fromkeys(condition.field.name for condition in term.conditions())
+    return term.decide(block.lines.table(list(fields)))
+
+
+def _by_signatures(term: HasTemplate, block: LineBlock) -> MatchVerdict:
+    signatures = signatures_of(block.lines)
+    is_accepted = mask_of(map(term.accepts, signatures.distinct))[signatures.codes]
+    on_field = block.undecided()
+    if isinstance(term.on_field, Condition):
+        on_field = condition_by_bytes(term.on_field, block)
+    return MatchVerdict(on_field.certain | is_accepted, on_field.possible | is_accepted)
