@@ -65,8 +65,9 @@ class TextColumn:
     @cached_property
     def bounds(self) -> Numbers:
         """The position of each text in ``data``, followed by the length of ``data``."""
-        bounds = buffers.strings_of(self.array).bounds
-        return bounds - bounds[0]
+        absolute = buffers.strings_of(self.array).bounds
+        bounds: Numbers = absolute - absolute[0]
+        return bounds
 
     @cached_property
     def data(self) -> NDArray[np.uint8]:
