@@ -1,21 +1,153 @@
-"""Limits the parsing of the collectors that read every matching line."""
+"""Divides the matching rows into *portions*, for the collectors that parse every such line.
+
+The bulk parser needs memory in proportion to its lines, and has a fixed cost for each call. A large
+block is therefore divided. In contrast, if a query matches three lines in each of a hundred blocks,
+they are copied, and parsed together.
+"""
+
+from abc import abstractmethod
+from collections.abc import Sequence
+from functools import cached_property
+from typing import NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.columns.table import Cells
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.buffers import listed, string_array, taken
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
+from millstream_server.storage.batches.kafka_records import Fields
+
+#: A portion of copied lines has at most this many.
+COPIED_LINES_MAX = 1000
+_COPIED_BYTES_MAX = 1 << 20
+# Copying this many lines takes less time than starting the bulk parser.
+_FEW_LINES = 250
 
 
-def portion_of(rows: SelectedRows, rows_max: int, bytes_max: int) -> SelectedRows:
-    """Return the nearest rows within both limits, but at least one row."""
-    rows = rows.nearest(rows_max)
-    bounds = rows.block.value_strings.bounds
-    sizes = bounds[rows.rows + 1] - bounds[rows.rows]
-    totals = np.cumsum(sizes[::-1] if rows.context.backwards else sizes)
-    return rows.nearest(max(1, int(totals.searchsorted(bytes_max, "right"))))
+class _CopiedRow(NamedTuple):
+    offset: int
+    sort_ms: int
+    time_ms: int
+    record: Fields
+
+
+class BlockPortion:
+    """Rows of one block, in the order of their offsets."""
+
+    def __init__(self, rows: SelectedRows) -> None:
+        self._rows = rows
+        self.lines = rows.lines
+        self.offsets = rows.offsets
+        self.sort_ms = rows.sort_ms
+        self.times_ms = rows.times_ms
+
+    @cached_property
+    def keys(self) -> Sequence[bytes | None]:
+        """The key of each row. Empty if no row has one."""
+        keys = self._rows.block.keys
+        return [] if keys is None else listed(taken(string_array(keys), self._rows.rows), None)
+
+    def stored_cells(self, name: str) -> Cells | None:
+        """Return the cells of a field, if most of them are stored."""
+        return stored_cells(self._rows, name)
+
+    def table(self, names: Sequence[str], indexes: Integers) -> FieldTable:
+        """Return the cells of the rows at some ascending indexes. Any cell may be irregular."""
+        return self._rows.take(indexes).table(names)
+
+
+class CopiedPortion:
+    """Rows of several blocks, with the same attributes as a ``BlockPortion``."""
+
+    def __init__(self, rows: Sequence[_CopiedRow]) -> None:
+        offsets, sort_ms, times_ms, records = zip(*sorted(rows), strict=True)
+        _, _, keys, values, headers = zip(*records, strict=True)
+        self.lines = ParsedLines(RawLines.of(values, headers))
+        self.offsets: Integers = np.array(offsets)
+        self.sort_ms: Integers = np.array(sort_ms)
+        self.times_ms: Integers = np.array(times_ms)
+        self.keys: Sequence[bytes | None] = keys
+
+    def stored_cells(self, name: str) -> Cells | None:
+        """Return None, because cells are not copied."""
+        return None
+
+    def table(self, names: Sequence[str], indexes: Integers) -> FieldTable:
+        """Return the cells of the rows at some indexes. Any cell may be irregular."""
+        columns = {}
+        for name in names if len(indexes) > HANDFUL else ():
+            codes, distinct = self.lines.cells(name)
+            columns[name] = Cells(codes[indexes], distinct)
+        return FieldTable(len(indexes), columns)
+
+
+Portion = BlockPortion | CopiedPortion
+
+
+class PortionCollector(LineCollector):
+    """Takes the matching rows in portions. It receives none after it has become full."""
+
+    def __init__(self, term: Term | None, *, lines_max: int, bytes_max: int) -> None:
+        super().__init__(term)
+        self._lines_max = lines_max
+        self._bytes_max = bytes_max
+        self._copied: list[_CopiedRow] = []
+        self._copied_bytes = 0
+
+    @abstractmethod
+    def add_portion(self, portion: Portion) -> int:
+        """Take rows, and return their number. A collector that becomes full may take only the
+        nearest rows of a ``BlockPortion``."""
+
+    @abstractmethod
+    def write_result(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result for all portions into a response."""
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take the nearest of the rows that match, and return their number."""
+        if len(rows) > _FEW_LINES and not self._copied:
+            return self.add_portion(BlockPortion(_nearest(rows, self._lines_max, self._bytes_max)))
+        free_lines = COPIED_LINES_MAX - len(self._copied)
+        copied = _nearest(rows, min(free_lines, _FEW_LINES), _COPIED_BYTES_MAX - self._copied_bytes)
+        numbers = copied.offsets.tolist(), copied.sort_ms.tolist(), copied.times_ms.tolist()
+        self._copied += map(_CopiedRow, *numbers, map(copied.record, range(len(copied))))
+        self._copied_bytes += int(_sizes(copied).sum())
+        is_complete = len(copied) == free_lines or self._copied_bytes >= _COPIED_BYTES_MAX
+        if is_complete or len(copied) < len(rows):
+            self._add_copied()
+        return len(copied)
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result into a response."""
+        if self._copied:
+            self._add_copied()
+        self.write_result(response)
+
+    def _add_copied(self) -> None:
+        self.add_portion(CopiedPortion(self._copied))
+        self._copied = []
+        self._copied_bytes = 0
 
 
 def stored_cells(rows: SelectedRows, name: str) -> Cells | None:
     """Return the stored cells of a field, unless more than a handful of them are irregular."""
     cells = rows.stored_table([name]).cells(name)
     return cells if cells.irregular().sum() <= min(HANDFUL, len(rows) // 2) else None
+
+
+def _nearest(rows: SelectedRows, lines_max: int, bytes_max: int) -> SelectedRows:
+    """Return the nearest rows within both limits, but at least one row."""
+    rows = rows.nearest(lines_max)
+    sizes = _sizes(rows)
+    totals = np.cumsum(sizes[::-1] if rows.context.backwards else sizes)
+    return rows.nearest(max(1, int(totals.searchsorted(bytes_max, "right"))))
+
+
+def _sizes(rows: SelectedRows) -> Integers:
+    bounds = rows.block.value_strings.bounds
+    return bounds[rows.rows + 1] - bounds[rows.rows]

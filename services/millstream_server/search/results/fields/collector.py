@@ -27,9 +27,7 @@ from millstream_server.search.results.fields.tallying.pruning import (
 )
 from millstream_server.search.results.fields.tallying.records import DecodedRecords
 from millstream_server.search.results.fields.tallying.spellings import identities
-from millstream_server.search.results.portions import portion_of
-from millstream_server.search.scan.collectors import LineCollector
-from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.results.portions import Portion, PortionCollector
 
 # The values of a portion take about twenty times its size in memory.
 _PORTION_LINES = 16_384
@@ -87,11 +85,12 @@ class _Tally:
             self.values.update(column)
 
 
-class FieldCollector(LineCollector):
+class FieldCollector(PortionCollector):
     """Counts exactly, and drops rare values only from its response."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
-        super().__init__(term)
+        super().__init__(term, lines_max=_PORTION_LINES, bytes_max=_PORTION_BYTES)
+        self._topic = request.topic
         self._asked = request.fields.listing
         self._with_prefixes = request.fields.with_prefixes
         self._tallies: dict[str, _Tally] = defaultdict(_Tally)
@@ -100,11 +99,10 @@ class FieldCollector(LineCollector):
         self._dropped_field_lines = 0
         self._spellings_left = _SENT_SPELLINGS_MAX
 
-    def add_rows(self, rows: SelectedRows) -> int:
-        """Take a portion of the rows that match, and return its length."""
-        rows = portion_of(rows, _PORTION_LINES, _PORTION_BYTES)
-        records = DecodedRecords(rows, with_prefixes=self._with_prefixes)
-        self._total_lines += len(rows)
+    def add_portion(self, portion: Portion) -> int:
+        """Take all rows, and return their number."""
+        records = DecodedRecords(self._topic, portion, with_prefixes=self._with_prefixes)
+        self._total_lines += len(records)
         names: Collection[str] = self._asked.fields
         if not names:
             names = [*_ALWAYS_COUNTED, *self._chosen_names(records.value_counts)]
@@ -114,9 +112,9 @@ class FieldCollector(LineCollector):
             self._tallies[name].add(found, with_values=self._asked.top > 0)
         value_count = sum(len(tally.values) + tally.ids.count for tally in self._tallies.values())
         self.is_full |= value_count > _COUNTED_VALUES_MAX
-        return len(rows)
+        return len(records)
 
-    def write(self, response: pb.SearchSpanResponse) -> None:
+    def write_result(self, response: pb.SearchSpanResponse) -> None:
         """Put the tallies into a response."""
         tallies = self._tallies
         result = response.fields

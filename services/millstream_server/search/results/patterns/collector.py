@@ -9,6 +9,7 @@ import numpy as np
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
+from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.signatures.line_signatures import LineSignatures, signatures_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import LineField
@@ -23,9 +24,7 @@ from millstream_server.logs.patterns.signatures import (
 )
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.search.language.terms import Term
-from millstream_server.search.results.portions import portion_of, stored_cells
-from millstream_server.search.scan.collectors import LineCollector
-from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.results.portions import COPIED_LINES_MAX, Portion, PortionCollector
 
 _PORTION_LINES = 32_768
 _PORTION_BYTES = 8 << 20
@@ -45,11 +44,11 @@ class _Example(NamedTuple):
     service: str
 
 
-class SignatureCollector(LineCollector):
+class SignatureCollector(PortionCollector):
     """The times and the latest line of each signature."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
-        super().__init__(term)
+        super().__init__(term, lines_max=_PORTION_LINES, bytes_max=_PORTION_BYTES)
         self._request = request
         self._numbers: dict[Signature, int] = {}
         self._examples: dict[int, _Example] = {}
@@ -57,19 +56,23 @@ class SignatureCollector(LineCollector):
         self._line_numbers: list[Integers] = []
         self._times_ms: list[Integers] = []
 
-    def add_rows(self, rows: SelectedRows) -> int:
-        """Take a portion of the rows that match, and return its length."""
-        rows = portion_of(rows, _PORTION_LINES, _PORTION_BYTES)
-        found = signatures_of(rows.lines, stored_cells(rows, LEVEL.name))
-        numbers, taken = self._numbered(found, backwards=rows.context.backwards)
-        rows = rows.nearest(len(numbers))
+    def add_portion(self, portion: Portion) -> int:
+        """Take the nearest rows whose signatures fit into the response, and return their number."""
+        found = signatures_of(portion.lines, portion.stored_cells(LEVEL.name))
+        indexes, numbers = self._numbered(found)
         self._line_numbers.append(numbers)
-        self._times_ms.append(rows.sort_ms)
-        self._keep_latest(rows, numbers, found.messages[taken])
-        self.is_full = len(self._numbers) >= _SIGNATURES_MAX
-        return len(rows)
+        self._times_ms.append(portion.sort_ms[indexes])
+        # The sort is stable, so the offsets break ties.
+        order = np.lexsort([portion.times_ms[indexes], portion.sort_ms[indexes], numbers])
+        latest = np.sort(order[np.diff(numbers[order], append=-1) != 0])
+        examples = _examples(portion, indexes[latest], found.messages)
+        for number, example in zip(numbers[latest].tolist(), examples, strict=True):
+            self._examples[number] = max(example, self._examples.get(number, example))
+        # A portion of copied lines must always fit completely.
+        self.is_full = len(self._numbers) + COPIED_LINES_MAX > _SIGNATURES_MAX
+        return len(indexes)
 
-    def write(self, response: pb.SearchSpanResponse) -> None:
+    def write_result(self, response: pb.SearchSpanResponse) -> None:
         """Put the counts into a response."""
         if not self._numbers:
             return
@@ -97,11 +100,13 @@ class SignatureCollector(LineCollector):
             example.text = latest.text
             example.service = latest.service
 
-    def _numbered(self, found: LineSignatures, *, backwards: bool) -> tuple[Integers, slice]:
-        """Number the new signatures. Returns the numbers of the nearest rows whose signatures fit
-        into the response, and the slice of those rows."""
+    def _numbered(self, found: LineSignatures) -> tuple[Integers, Integers]:
+        """Number the new signatures. Returns the indexes of the nearest rows whose signatures fit
+        into the response, and the numbers of their signatures."""
+        backwards = self._request.newest_first
         codes = found.codes[::-1] if backwards else found.codes
-        _, firsts = np.unique(codes, return_index=True)
+        firsts = np.full(len(found.distinct), len(codes))
+        np.minimum.at(firsts, codes, np.arange(len(codes)))
         is_new = ~mask_of(map(self._numbers.__contains__, found.distinct))
         new_firsts = np.sort(firsts[is_new])
         free = _SIGNATURES_MAX - len(self._numbers)
@@ -109,46 +114,41 @@ class SignatureCollector(LineCollector):
         added = map(found.distinct.__getitem__, codes[new_firsts[:free]].tolist())
         self._numbers.update(zip(added, count(len(self._numbers))))
         numbers = integers_of(map(self._numbers.get, found.distinct, repeat(-1)), len(firsts))
-        taken = slice(len(codes) - row_count, None) if backwards else slice(row_count)
-        return numbers[found.codes[taken]], taken
-
-    def _keep_latest(self, rows: SelectedRows, numbers: Integers, messages: Objects) -> None:
-        # The sort is stable, so the offsets break ties.
-        order = np.lexsort([rows.times_ms, rows.sort_ms, numbers])
-        latest = np.sort(order[np.diff(numbers[order], append=-1) != 0])
-        examples = _examples(rows.take(latest), messages[latest])
-        for number, example in zip(numbers[latest].tolist(), examples, strict=True):
-            self._examples[number] = max(example, self._examples.get(number, example))
+        indexes = np.arange(row_count) + (len(codes) - row_count if backwards else 0)
+        return indexes, numbers[found.codes[indexes]]
 
 
-def _examples(rows: SelectedRows, messages: Objects) -> Iterator[_Example]:
-    """Yield the rows as examples, given their ``LineSignatures.messages``."""
-    table = rows.table([_SERVICE.name, STATUS.name])
-    indexes = np.arange(len(rows))
-    services = table.cells(_SERVICE.name).at(indexes)
-    statuses = table.cells(STATUS.name).at(indexes)
-    sort_ms = rows.sort_ms.tolist()
-    times_ms = rows.times_ms.tolist()
-    offsets = rows.offsets.tolist()
-    for index, message in enumerate(messages.tolist()):
+def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterator[_Example]:
+    """Yield some rows as examples, given the ``LineSignatures.messages`` of the portion."""
+    lines = portion.lines.raw
+    table = portion.table([_SERVICE.name, STATUS.name], indexes)
+    services = table.cells(_SERVICE.name).at(np.arange(len(indexes)))
+    statuses = table.cells(STATUS.name).at(np.arange(len(indexes)))
+    for row, service_cell, status_cell in zip(indexes.tolist(), services, statuses, strict=True):
+        message = messages[row]
         if message is None:
-            text = example_of(rows.lines.raw.line(index))
+            text = example_of(lines.line(row))
         elif is_request(message):
-            text = short_example(message, _first_text(STATUS, statuses[index], rows, index))
+            text = short_example(message, _first_text(STATUS, status_cell, lines, row))
         else:
             text = short_example(message, None)
-        service = _first_text(_SERVICE, services[index], rows, index) or ""
-        service = one_line(service[:_SERVICE_LENGTH_MAX])
-        yield _Example(sort_ms[index], times_ms[index], offsets[index], text, service)
+        service = _first_text(_SERVICE, service_cell, lines, row) or ""
+        yield _Example(
+            portion.sort_ms.item(row),
+            portion.times_ms.item(row),
+            portion.offsets.item(row),
+            text,
+            one_line(service[:_SERVICE_LENGTH_MAX]),
+        )
 
 
-def _first_text(field: LineField, cell: Cell, rows: SelectedRows, index: int) -> str | None:
+def _first_text(field: LineField, cell: Cell, lines: RawLines, row: int) -> str | None:
     """Return ``LineField.first_text`` for a row with this cell."""
     if cell is not IRREGULAR:
-        text = cell if isinstance(cell, str | None) else as_readings(cell).value
+        text = as_readings(cell).value
         if text != "null":  # A cell does not show whether this is a text.
             return text
-    return field.first_text(rows.lines.raw.line(index))
+    return field.first_text(lines.line(row))
 
 
 class _Trend(NamedTuple):

@@ -59,6 +59,9 @@ class ShownValues:
         if field.name == LEVEL.name:
             self.members += self._decided(np.ones(len(records), bool))
             return
+        if _is_sole_place(field, members):
+            self._take(members)
+            return
         members = _without_overridden(len(records), field, members)
         counts = _value_counts(len(records), members)
         needs_parser = self._needs_parser(members)
@@ -197,6 +200,14 @@ def _suppliers(candidates: list[Member], decided: list[Member]) -> list[Member]:
     values = _RowTexts([*candidates, *decided])
     decided_keys = values.keys[sum(len(member.rows) for member in candidates) :]
     return values.only(values.first_occurrences() & np.isin(values.keys, decided_keys))
+
+
+def _is_sole_place(field: LineField, members: list[Member]) -> bool:
+    """True for the most usual field: one member that has at most one value in each row."""
+    if len(members) != 1 or field.is_level or field.name in (MESSAGE, EXCEPTION.name):
+        return False
+    [member] = members
+    return member.part is not READINGS and bool((member.rows[1:] > member.rows[:-1]).all())
 
 
 def _without_overridden(row_count: int, field: LineField, members: list[Member]) -> list[Member]:

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import listed, string_array, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import (
     Objects,
@@ -51,8 +50,7 @@ from millstream_server.search.results.fields.tallying.names import (
     TOPIC,
 )
 from millstream_server.search.results.fields.tallying.pairs import add_pairs, logfmt_members
-from millstream_server.search.results.portions import stored_cells
-from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.results.portions import Portion
 
 KEY = Part("key")
 _TOPIC = Part("topic", has_types=True)
@@ -73,21 +71,23 @@ class LineMessages(NamedTuple):
 class DecodedRecords:
     """Some records of a topic. A *row* is the index of one of them."""
 
-    def __init__(self, rows: SelectedRows, *, with_prefixes: bool) -> None:
+    def __init__(self, topic: str, portion: Portion, *, with_prefixes: bool) -> None:
         """``with_prefixes`` adds names such as ``attributes.user`` as duplicates."""
-        self._rows = rows
+        self._topic = topic
+        self._portion = portion
+        lines = portion.lines
         self._lines: dict[int, ParsedLine] = {}
         #: The rows that only the line parser can read.
-        self.is_unsure = rows.lines.layers.is_unsure
+        self.is_unsure = lines.layers.is_unsure
         #: The rows with fields that no query can name.
-        self.is_unnamed: Mask = np.zeros(len(rows), bool)
-        self._found = found = FlatValues(len(rows), with_prefixes=with_prefixes)
-        for depth, groups in enumerate(rows.lines.layers.depths):
+        self.is_unnamed: Mask = np.zeros(len(lines), bool)
+        self._found = found = FlatValues(len(lines), with_prefixes=with_prefixes)
+        for depth, groups in enumerate(lines.layers.depths):
             for group in groups:
                 self._add_layers(depth, group.only(~self.is_unsure[group.rows]))
-        add_pairs(found, rows.lines.pairs, ~self.is_unsure)
+        add_pairs(found, lines.pairs, ~self.is_unsure)
         self._add_unsure_lines()
-        found.mixed += header_members(rows.headers)
+        found.mixed += header_members(lines.raw.headers)
         found.members += self._keys()
         #: The rows in which a name may stand for an object.
         self.has_objects = found.has_objects
@@ -95,7 +95,7 @@ class DecodedRecords:
         self.value_counts = self._count_names()
 
     def __len__(self) -> int:
-        return len(self._rows)
+        return len(self._portion.lines)
 
     def members(self, names: Collection[str]) -> dict[str, list[Member]]:
         """Return the members that have one of these names."""
@@ -105,26 +105,26 @@ class DecodedRecords:
         for member in chain(self._found.members, from_mixed):
             if member.name in wanted:
                 members[member.name].append(member)
-        topics = [self._rows.context.topic]
+        topics = [self._topic]
         zeros = np.zeros(len(self), np.intp)
         members[TOPIC] = [Member(_TOPIC, TOPIC, np.arange(len(self)), topics, codes=zeros)]
         return dict(members)
 
     def line(self, row: int) -> ParsedLine:
-        """Return a row as a line."""
+        """Return a row as a line, without its topic."""
         if row not in self._lines:
-            _, _, key, value, headers = self._rows.record(row)
-            self._lines[row] = ParsedLine(self._rows.context.topic, key, value, headers)
+            line = self._lines[row] = self._portion.lines.raw.line(row)
+            line.key = self._portion.keys[row] if self._portion.keys else None
         return self._lines[row]
 
     def cells(self, name: str) -> Cells:
         """Return the stored or extracted cells of a field that ``has_cells``."""
-        return stored_cells(self._rows, name) or self._rows.lines.cells(name)
+        return self._portion.stored_cells(name) or self._portion.lines.cells(name)
 
     @cached_property
     def messages(self) -> LineMessages:
         """The innermost message of each row."""
-        return _messages_of(self._rows.lines.layers)
+        return _messages_of(self._portion.lines.layers)
 
     def _add_layers(self, depth: int, group: LayerGroup) -> None:
         members = group.members
@@ -157,12 +157,9 @@ class DecodedRecords:
             self._found.add_objects(part, np.array(list(objects)), list(objects.values()))
 
     def _keys(self) -> Iterator[Member]:
-        keys = self._rows.block.keys
-        if keys is None:
-            return
-        own = listed(taken(string_array(keys), self._rows.rows), None)
-        has_key = ~identical_to(own, None)
-        present: Iterator[Any] = compress(own, has_key.tolist())
+        keys = self._portion.keys
+        has_key = ~identical_to(keys, None)
+        present: Iterator[Any] = compress(keys, has_key.tolist())
         texts = list(map(bytes.decode, present, repeat("utf-8"), repeat("replace")))
         if texts:
             yield Member(KEY, "key", np.flatnonzero(has_key), texts)

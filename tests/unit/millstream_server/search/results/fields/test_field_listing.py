@@ -292,7 +292,12 @@ async def test_one_line_with_other_headers_stays_apart_in_a_sealed_file(odd, tmp
 def calls_of(module, name, monkeypatch):
     calls = []
     function = getattr(module, name)
-    monkeypatch.setattr(module, name, lambda *given: calls.append(given) or function(*given))
+
+    def counting(*given, **options):
+        calls.append(given)
+        return function(*given, **options)
+
+    monkeypatch.setattr(module, name, counting)
     return calls
 
 
@@ -320,23 +325,31 @@ async def test_the_surplus_names_of_wide_lines_are_dropped_before_their_values_a
 
 
 async def test_the_fields_of_usual_lines_are_listed_without_the_line_parser(monkeypatch):
-    parsed = calls_of(records, "ParsedLine", monkeypatch)
+    parsed = calls_of(records.DecodedRecords, "line", monkeypatch)
     texts = [
         *(text for text in SAMPLE_TEXTS if "\n" not in text and "\\n" not in text),
         '{"msg":"paid","tags":["a","b"],"user":{"id":7}}',
         "12:00:00 INFO found [Order(id=1, n=2), Order(id=2, n=2)]",
     ]
     values = [text.encode() for text in texts] * 20
-    headers = [[("service", b"shop"), ("pod", b"a")]] * len(values)
+    headers = [[("service", b"shop"), ("zone", b"a")]] * len(values)
     result = await listing(UnsealedLog(batches_of(values, headers, len(values))))
     found = {field.name: counts(field) for field in result.fields}
     assert (found["tags"], found["n"]) == ({"a": 20, "b": 20}, {"2": 20})
-    assert found["pod"] == {"a": len(values)}
+    assert found["zone"] == {"a": len(values)}
     assert len(parsed) < len(values) // 20
 
 
-async def test_keys_are_listed_beside_members_of_that_name():
-    keys = (b"a", None, b"b", b"a")
+async def test_a_few_matches_in_each_of_many_row_groups_are_parsed_together(tmp_path, monkeypatch):
+    portions = calls_of(field_counts, "DecodedRecords", monkeypatch)
+    values = [json.dumps({"n": row % 50, "text": "x" * 200}).encode() for row in range(400)]
+    result = await listing(SealedLog(tmp_path, batches_of(values, size=20)), "n=7")
+    assert (result.total_lines, len(portions)) == (8, 1)
+
+
+@pytest.mark.parametrize("copies", [1, 100])
+async def test_keys_are_listed_beside_members_of_that_name(copies):
+    keys = (b"a", None, b"b", b"a") * copies
     stored = [(row, NOW_MS, key, b'{"key":"a"}' * (row % 2), []) for row, key in enumerate(keys)]
     [field] = (await listing(UnsealedLog([stored_batch(stored)]), fields=["key"])).fields
-    assert (counts(field), field.lines) == ({"a": 3, "b": 1}, 4)
+    assert (counts(field), field.lines) == ({"a": 3 * copies, "b": copies}, 4 * copies)

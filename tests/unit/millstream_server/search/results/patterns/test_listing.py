@@ -11,6 +11,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanRequest
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.logs.patterns.signatures import example_of, signature_of
+from millstream_server.search.results import portions
 from millstream_server.search.results.patterns import collector
 from millstream_server.search.results.patterns.merge import PatternListing
 from tests.fakes.escaped_lines import MUTATIONS
@@ -118,7 +119,11 @@ async def test_queries_are_exact_for_every_format_whether_sealed_or_not(seed, tm
     await check_queries(sealed, result)
 
 
-async def test_examples_show_the_message_the_status_and_the_service_of_their_lines():
+@pytest.mark.parametrize("copied_lines", [0, 250])
+async def test_examples_show_the_message_the_status_and_the_service_of_their_lines(
+    copied_lines, monkeypatch
+):
+    monkeypatch.setattr(portions, "_FEW_LINES", copied_lines)
     random = Random(1)
     values = [text.encode() for text in SAMPLE_TEXTS]
     for service in (None, "null", ["web", "shop"], "shop", 7):
@@ -144,6 +149,7 @@ async def test_examples_show_the_message_the_status_and_the_service_of_their_lin
 @pytest.mark.parametrize("backwards", [False, True])
 async def test_a_scan_stops_at_the_last_signature_that_fits(backwards, monkeypatch):
     monkeypatch.setattr(collector, "_SIGNATURES_MAX", 3)
+    monkeypatch.setattr(portions, "_FEW_LINES", 0)
     texts = [b"a", b"a", b"b", b"c", b"a", b"d", b"e", b"e", b"e"]
     records = [(at, NOW_MS + at, None, text, []) for at, text in enumerate(texts)]
     request = SearchSpanRequest(end_offset=len(texts), signatures={}, newest_first=backwards)
