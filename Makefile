@@ -168,7 +168,7 @@ test/campaigns: setup ## Check that the campaigns and the demo pass, and that th
 test/helm: setup ## Install, upgrade and roll back the chart on a temporary Kubernetes API server
 	@$(BIN)/python -m pytest tests/helm
 
-test/sql: setup ## Run the manual's recipes for DuckDB and Spark on a folder and on MinIO: PROGRAMS
+test/sql: setup ## Run the manual's recipes for SQL engines on a folder and on MinIO: PROGRAMS
 	@$(BIN)/python -m pytest tests/sql
 
 test/lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
@@ -253,7 +253,7 @@ bench/transactions: setup ## Compare the throughput and commit latency of transa
 bench/small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.small
 
-bench/search: setup ## Measure disk use, sealing and searches of logs, beside grep: MEGABYTES REPEAT SECONDS ONLY BASELINE CORPUS VICTORIALOGS
+bench/search: setup ## Measure disk use, sealing and searches of logs, beside VictoriaLogs: CORPUS SENDER BATCH TOPICS MEGABYTES REPEAT SECONDS ONLY BASELINE VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.search
 
 bench/archive: setup ## Measure searches, consumers, producers and requests with an archive on MinIO: MEGABYTES DELAY REPEAT SECONDS ONLY

@@ -52,9 +52,7 @@ def stored_names(columns: Sequence[FieldColumn]) -> list[str]:
 
 
 def to_arrow(
-    columns: Sequence[FieldColumn],
-    table: FieldTable,
-    lines: Callable[[], ParsedLines] | None = None,
+    columns: Sequence[FieldColumn], table: FieldTable, lines: Callable[[], ParsedLines]
 ) -> list[pa.Array]:
     """Return an array for each of the ``arrow_fields``. The lines complete the fixed columns."""
     arrays = []
@@ -63,7 +61,7 @@ def to_arrow(
         cells = table.columns[column.field]
         values, note_codes, notes = split_cells(cells.distinct, column.kind)
         codes = cells.codes
-        if column.field in FIXED_KINDS and lines and (is_irregular := cells.irregular()).any():
+        if column.field in FIXED_KINDS and (is_irregular := cells.irregular()).any():
             main = lines().main_values(column.field)
             codes = np.where(is_irregular, len(values) + main.codes, codes)
             values = np.append(values, split_cells(main.distinct, column.kind).values)

@@ -13,7 +13,6 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import number_array, numbers_of
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import (
     arrow_fields,
@@ -133,23 +132,21 @@ def _derive(
     """Return the derived columns that a row group needs, and its summaries."""
     names = stored_names(columns)
     sort_ms = numbers_of(rows[schema.SORT_TIME])
-    nanos: Integers
     if reusable.columns is None:
         table = lines().table([column.field for column in columns])
-        derived = dict(zip(names, to_arrow(columns, table), strict=True))
-        nanos = line_nanos(lines(), sort_ms)
+        derived = dict(zip(names, to_arrow(columns, table, lines), strict=True))
+        derived[schema.NANOS] = number_array(line_nanos(lines(), sort_ms), pa.int32())
+        streams = summarize_streams(table, lines())
     else:
         arrays = converted(reusable.columns, pa.table(rows), columns, lines)
         derived = dict(zip(names, arrays, strict=True))
         if reusable.summaries is not None and reusable.columns == columns:
             return derived, reusable.summaries
         table = from_arrow(columns, pa.table(derived))
-        nanos = numbers_of(rows[schema.NANOS])
-    if reusable.columns is not None and reusable.summaries is not None:
-        streams = reusable.summaries.streams
-    else:
-        derived[schema.NANOS] = number_array(
-            with_pushed_nanos(nanos, lines().raw.headers), pa.int32()
-        )
-        streams = summarize_streams(table, lines())
+        if reusable.summaries is not None:
+            streams = reusable.summaries.streams
+        else:  # A release without Loki's API may have sealed pushed lines.
+            nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
+            derived[schema.NANOS] = number_array(nanos, pa.int32())
+            streams = summarize_streams(table, lines())
     return derived, Summaries(summarize_values(table), summarize_counts(table, sort_ms), streams)
