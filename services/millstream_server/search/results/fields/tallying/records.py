@@ -4,7 +4,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from functools import cache, cached_property
 from itertools import chain, compress, repeat
-from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -54,6 +53,7 @@ from millstream_server.search.results.portions import Portion
 
 KEY = Part("key")
 _TOPIC = Part("topic", has_types=True)
+_LIFTING_KEYS = [key for _, keys, row in KEYED_ROWS if row.lifted for key in keys]
 # A text without these is visible as it is, and has no stack trace.
 _UNUSUAL_PARTS = ("\n", "\r", "\x1b", "#033", "\ufeff")
 
@@ -230,10 +230,15 @@ def _by_lifted_keys(group: LayerGroup) -> Iterator[tuple[tuple[str, ...], LayerG
         yield (), group
         return
     assert isinstance(group.members, JsonObjects)
-    layers = map(object_layer, as_objects(group.members.objects)[group.indexes])
-    codes, distinct = numbered(map(attrgetter("lifted_keys"), layers), len(group.rows))
+    objects = as_objects(group.members.objects)[group.indexes]
+    codes, distinct = numbered(map(_lifted_keys, objects), len(objects))
     for code, lifted_keys in enumerate(distinct):
         yield lifted_keys, group.only(codes == code)
+
+
+def _lifted_keys(fields: Fields) -> tuple[str, ...]:
+    """Return ``Layer.lifted_keys``. Lifting all fields again would change their repeated values."""
+    return object_layer({key: fields[key] for key in _LIFTING_KEYS if key in fields}).lifted_keys
 
 
 def _by_inner_key(group: LayerGroup) -> Iterator[tuple[str | None, LayerGroup]]:

@@ -353,3 +353,11 @@ async def test_keys_are_listed_beside_members_of_that_name(copies):
     stored = [(row, NOW_MS, key, b'{"key":"a"}' * (row % 2), []) for row, key in enumerate(keys)]
     [field] = (await listing(UnsealedLog([stored_batch(stored)]), fields=["key"])).fields
     assert (counts(field), field.lines) == ({"a": 3 * copies, "b": copies}, 4 * copies)
+
+
+async def test_lifted_fields_with_repeated_names_are_listed():
+    found = await fields_of('{"@fields":{"n":1,"n":2,"m":3},"m":4}')
+    assert {name: counts(field) for name, field in found.items()} == {
+        "n": {"1": 1, "2": 1},
+        "m": {"3": 1, "4": 1},
+    }
