@@ -2,26 +2,34 @@
 
 import time
 from collections.abc import Callable
-from functools import cache
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.runtime.system.worker_process import serve
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.scan import scan
+from millstream_server.search.scan.sealed.scanner import SealedScanner
 from millstream_server.search.scan.source import UnreadableError
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
+_BLOCKS = BlockCache()
+_SEALED = SealedScanner(SystemFiles(), _BLOCKS)
 
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a chunk."""
     if task.HasField("split_lines"):
         return pb.ScanResult(findings=examine_split_lines(task))
-    scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
+    scan_source = _scan_batches if task.HasField("segment") else _SEALED.scan
     begin_s = time.process_time()
     wall_s = time.monotonic() + _SCAN_S
     cpu_s = begin_s + _SCAN_S
@@ -32,6 +40,8 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         )
     except (OSError, CorruptBatchError, UnreadableError) as error:
         return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
+    finally:
+        _BLOCKS.trim()
     outcome = result.missing if result.HasField("missing") else result.response
     outcome.worker_us = round(1e6 * (time.process_time() - begin_s))
     return result
@@ -44,19 +54,28 @@ def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResu
         with open(segment.path, "rb") as file:
             file.seek(segment.position)
             data = file.read(segment.size_bytes)
-    aborted = () if kind_of(task.request).is_for_erasure else segment.aborted
-    source = BatchSource(data, log_append_time=segment.log_append_time, aborted=aborted)
+    kind = kind_of(task.request)
+    # Alerts and erasures read each batch once, and batches without a file have no position.
+    is_cached = not (kind.is_standing or kind.is_for_erasure or segment.frames)
+    source = BatchSource(
+        data,
+        log_append_time=segment.log_append_time,
+        aborted=() if kind.is_for_erasure else segment.aborted,
+        blocks=_BLOCKS if is_cached else None,
+        segment_id=(task.request.topic, segment.path),
+        position=segment.position,
+    )
     return pb.ScanResult(response=scan(source, task.request, is_late))
 
 
-@cache
-def _sealed_scanner() -> Callable[[pb.ScanTask, Callable[[], bool]], pb.ScanResult]:
-    """Import pyarrow on first use, because that takes longer than the rest of a worker's start."""
-    from millstream_server.runtime.system.production import SystemFiles
-    from millstream_server.search.scan.sealed.scanner import SealedScanner
-
-    return SealedScanner(SystemFiles()).scan
+def _compile_formats() -> None:
+    """Let the bulk parser compile its patterns, so that no search waits for that."""
+    samples = [sample.text.encode() for row in FORMATS for sample in row.samples]
+    ParsedLines(RawLines.of(samples)).table(STANDARD_FIELDS)
 
 
 if __name__ == "__main__":
-    serve(lambda task: run_task(pb.ScanTask.FromString(task)).SerializeToString())
+    serve(
+        lambda task: run_task(pb.ScanTask.FromString(task)).SerializeToString(),
+        when_first_idle=_compile_formats,
+    )

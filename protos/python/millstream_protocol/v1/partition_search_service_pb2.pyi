@@ -259,6 +259,7 @@ class SearchSpanRequest(_message.Message):
     SORT_BY_NANOS_FIELD_NUMBER: _builtins.int
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     IS_ARCHIVED_FIELD_NUMBER: _builtins.int
+    MAY_OMIT_HITS_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     LOGQL_FIELD_NUMBER: _builtins.int
@@ -300,6 +301,8 @@ class SearchSpanRequest(_message.Message):
     """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
     is_archived: _builtins.bool
     """The caller knows that the chunk is only in the archive. Otherwise, the leader returns such offsets as remaining, without waiting."""
+    may_omit_hits: _builtins.bool
+    """The scan may return only the hits that sort first, and name the others in `SearchSpanResponse.omitted`."""
     is_urgent: _builtins.bool
     """Alerts wait for this scan, so it must not queue behind searches."""
     query: _builtins.str
@@ -379,6 +382,7 @@ class SearchSpanRequest(_message.Message):
         sort_by_nanos: _builtins.bool = ...,
         needs_few_hits: _builtins.bool = ...,
         is_archived: _builtins.bool = ...,
+        may_omit_hits: _builtins.bool = ...,
         is_urgent: _builtins.bool = ...,
         query: _builtins.str = ...,
         logql: _builtins.str = ...,
@@ -397,7 +401,7 @@ class SearchSpanRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "counts", b"counts", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "counts", b"counts", "end_offset", b"end_offset", "erasure", b"erasure", "erasure_matches", b"erasure_matches", "fields", b"fields", "filter", b"filter", "hits", b"hits", "hits_max", b"hits_max", "is_archived", b"is_archived", "is_urgent", b"is_urgent", "kind", b"kind", "log_entries", b"log_entries", "logql", b"logql", "may_omit_hits", b"may_omit_hits", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probes", b"probes", "query", b"query", "samples", b"samples", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "split_pieces", b"split_pieces", "standing", b"standing", "start_offset", b"start_offset", "streams", b"streams", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -435,6 +439,7 @@ class SearchSpanResponse(_message.Message):
     PROBES_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
     ARCHIVE_FAILURE_FIELD_NUMBER: _builtins.int
+    OMITTED_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
@@ -476,6 +481,12 @@ class SearchSpanResponse(_message.Message):
     @_builtins.property
     def probes(self) -> Global___ProbeResults:
         """The outcome of the probes."""
+
+    @_builtins.property
+    def omitted(self) -> Global___RemainingSpan:
+        """Offsets of the scanned part that may have further hits, all of which sort after `hits`. They can surround these hits, so the caller
+        must scan them only once `SearchSpanRequest.after` has passed the last hit. Set only if there are hits.
+        """
 
     @_builtins.property
     def counts(self) -> Global___ScannedCounts:
@@ -523,6 +534,7 @@ class SearchSpanResponse(_message.Message):
         probes: Global___ProbeResults | None = ...,
         has_matches: _builtins.bool = ...,
         archive_failure: _builtins.str = ...,
+        omitted: Global___RemainingSpan | None = ...,
         counts: Global___ScannedCounts | None = ...,
         fields: Global___ScannedFields | None = ...,
         signatures: Global___ScannedSignatures | None = ...,
@@ -532,9 +544,9 @@ class SearchSpanResponse(_message.Message):
         erasure_matches: Global___ErasureMatches | None = ...,
         split_pieces: Global___LinePieces | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "erasure_matches", b"erasure_matches", "fields", b"fields", "omitted", b"omitted", "probes", b"probes", "result", b"result", "samples", b"samples", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["archive_failure", b"archive_failure", "counts", b"counts", "erasure_matches", b"erasure_matches", "error", b"error", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "omitted", b"omitted", "probes", b"probes", "remaining", b"remaining", "result", b"result", "samples", b"samples", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "split_pieces", b"split_pieces", "standing", b"standing", "streams", b"streams", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["counts", "fields", "signatures", "standing", "samples", "streams", "erasure_matches", "split_pieces"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015

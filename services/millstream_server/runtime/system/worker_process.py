@@ -19,10 +19,14 @@ from millstream_server.runtime.system.memory import (
 from millstream_server.runtime.system.platform import prefer_as_oom_victim
 
 LENGTH = struct.Struct("<I")
+_IDLE_S = 0.25
 
 
-def serve(run_task: Callable[[bytes], bytes]) -> None:
-    """Run the broker's tasks until it closes the socket."""
+def serve(
+    run_task: Callable[[bytes], bytes], when_first_idle: Callable[[], None] | None = None
+) -> None:
+    """Run the broker's tasks until it closes the socket. ``when_first_idle`` is called once, in the
+    first pause between two tasks."""
     # If memory runs out, the kernel spares the broker.
     prefer_as_oom_victim()
     keep_big_blocks_on_the_heap()
@@ -37,6 +41,15 @@ def serve(run_task: Callable[[bytes], bytes]) -> None:
                 return
             result = run_task(task)
             broker.sendall(LENGTH.pack(len(result)) + result)
+            # The broker sends one task at a time, so the buffer cannot hold the next one.
+            if when_first_idle is not None and not _has_input(broker):
+                when_first_idle()
+                when_first_idle = None
+
+
+def _has_input(broker: socket.socket) -> bool:
+    readable, _, _ = select.select([broker], [], [], _IDLE_S)
+    return bool(readable)
 
 
 def _exit_on_hangup(broker: socket.socket) -> None:

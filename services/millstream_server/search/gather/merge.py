@@ -13,6 +13,9 @@ Partitions that were written at the same time all have hits waiting, so each sca
 partition's share of the memory. If the waiting hits still exceed the limit, those that sort last
 are dropped, and scanned again when they are needed.
 
+A search with a small limit lets a scan *omit* all but its first hits by time. The offsets of the
+omitted hits are treated like those of dropped hits.
+
 Archived chunks cost requests, and a search may reach its limit before it needs them. So the number
 of them that are scanned ahead starts at zero, and grows with each archived chunk that was scanned.
 """
@@ -102,7 +105,9 @@ class _Run:
         self.times_ms = array("q", response.hit_times_ms[::-1])
         self.nanos = array("I", [hit.nanos for hit in hits])
         self.offsets = array("q", [hit.record.offset for hit in hits])
-        self.stored_bytes_per_hit = response.searched_bytes // len(hits)
+        self.stored_bytes_per_hit = (response.searched_bytes - response.omitted.size_bytes) // len(
+            hits
+        )
         #: The chunk of the hits that were dropped. They sort after the others.
         self.dropped: QueuedChunk | None = None
 
@@ -122,11 +127,12 @@ class _Run:
         self.offsets = self.offsets[count:]
         self.times_ms = self.times_ms[count:]
         self.nanos = self.nanos[count:]
+        size_bytes = count * self.stored_bytes_per_hit
         earlier = self.dropped
         if earlier is not None:
             offsets.extend((earlier.start_offset, earlier.end_offset - 1))
             count += earlier.hits_min
-        size_bytes = count * self.stored_bytes_per_hit
+            size_bytes += earlier.size_bytes
         self.dropped = QueuedChunk(rank, min(offsets), max(offsets) + 1, size_bytes, count)
 
 
@@ -242,6 +248,8 @@ class HitMerge:
         self._last_scan_was_full = False
         if response.hits:
             run = _Run(index, response)
+            if response.HasField("omitted"):
+                run.dropped = self._omitted_chunk(chunk, run, response.omitted, hits_min)
             self._last_scan_was_full = run.size_bytes >= _SHARE_BYTES_MAX
             heapq.heappush(self._runs, (run.rank(-1, self._sign), next(self._run_numbers), run))
             self._open[index] += 1
@@ -330,9 +338,22 @@ class HitMerge:
     def _add(self, index: int, first: float, span: pb.RemainingSpan, hits_min: int = 0) -> None:
         start = span.start_offset
         end = span.end_offset
-        rank = first, self._sign * index, start if self._sign > 0 else 1 - end
+        rank = self._rank(index, first, span)
         self._push(QueuedChunk(rank, start, end, span.size_bytes, hits_min, span.is_archived))
         self._open[index] += 1
+
+    def _omitted_chunk(
+        self, scanned: QueuedChunk, run: _Run, omitted: pb.RemainingSpan, hits_min: int
+    ) -> QueuedChunk:
+        start = omitted.start_offset
+        end = omitted.end_offset
+        bound = self._rank(run.index, self._time_rank(omitted.bound_ms, self._first_nanos), omitted)
+        rank = max(bound, run.rank(0, self._sign))
+        return QueuedChunk(rank, start, end, omitted.size_bytes, hits_min, scanned.is_archived)
+
+    def _rank(self, index: int, first: float, span: pb.RemainingSpan) -> _Rank:
+        offset_rank = span.start_offset if self._sign > 0 else 1 - span.end_offset
+        return first, self._sign * index, offset_rank
 
     def _push(self, chunk: QueuedChunk) -> None:
         heapq.heappush(self._waiting, chunk)

@@ -35,6 +35,8 @@ _Responses = AsyncGenerator[search_pb.SearchResponse, None]
 # The limits for the hits of one scan and of one response. They keep each step of the event loop
 # short.
 _HITS_MAX = 1000
+# A search that needs more hits would scan the omitted offsets too often.
+_CHOSEN_BY_TIME_MAX = 10_000
 _PAGE_BYTES_MAX = 256 * 1024
 _SCANS_PER_LEADER = 4
 _SCANS_MAX = 32
@@ -286,6 +288,7 @@ class Search:
             newest_first=self._is_backwards,
             hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
             needs_few_hits=self._hits_left <= _HITS_MAX,
+            may_omit_hits=self._hits_left <= _CHOSEN_BY_TIME_MAX,
             bytes_max=self._merge.share_bytes(chunk),
             sort_by_nanos=position.sort_by_nanos,
         )

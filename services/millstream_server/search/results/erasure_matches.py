@@ -4,13 +4,13 @@ An erasure scans each partition on its leader, so `erasure/broker` merges these 
 """
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery
 from millstream_server.search.language.terms import Term
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.collectors import LineCollector
-from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.search.scan.record_block import fields_named_by
+from millstream_server.search.scan.selected_rows import SelectedRows
 
 # The broker's event loop handles each run.
 _RUNS_MAX = 4096
@@ -29,21 +29,22 @@ class ErasureMatchCollector(LineCollector):
         self._runs: list[pb.MatchedRun] = []
         self._further: list[pb.MatchedRun] = []
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Add a record that matches with the widest reach. A record without a line was decided by
-        its columns, and matches with every reach."""
-        _, _, _, _, headers = fields
-        if split_ids_in(headers):
-            return
-        is_erased = line is None or self._query.erases(line)
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Add records that match with the widest reach. Those that their stored fields decide match
+        with every reach."""
+        is_decided = self._query.decide(rows.stored_table(fields_named_by(self._query))).certain
+        for index in rows.one_by_one():
+            _, _, _, _, headers = rows.record(index)
+            if not split_ids_in(headers):
+                is_erased = is_decided.item(index) or self._query.erases(rows.line(index))
+                self._add_match(rows, index, is_erased=is_erased)
+            if self.is_full or rows.context.is_late():
+                return rows.count_through(index)
+        return len(rows)
+
+    def _add_match(self, rows: SelectedRows, index: int, *, is_erased: bool) -> None:
+        offset = rows.offsets.item(index)
+        epoch = rows.epochs.item(index)
         runs = self._runs if is_erased else self._further
         if runs and (runs[-1].end_offset, runs[-1].leader_epoch) == (offset, epoch):
             runs[-1].end_offset += 1
@@ -53,7 +54,7 @@ class ErasureMatchCollector(LineCollector):
             )
         self.is_full = len(runs) >= _RUNS_MAX
         if is_erased and not self._samples.is_full:
-            self._samples.add(sort_ms, time_ms, offset, epoch, fields, line)
+            self._samples.add_rows(rows.take(slice(index, index + 1)))
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the matches into a response. A sample that is too large is no error."""

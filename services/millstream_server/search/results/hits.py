@@ -4,19 +4,24 @@ Hits need no merge of their own, because every search sorts the hits of its scan
 """
 
 from collections.abc import Iterable
-from operator import itemgetter
+from operator import gt, itemgetter, lt
+from typing import TYPE_CHECKING
 
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import ParsedLine, without_surrogates
-from millstream_server.logs.line.streams import record_nanos
+from millstream_server.logs.line.fields import without_surrogates
 from millstream_server.search.language.terms import Term
-from millstream_server.search.scan.collectors import LineCollector
-from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.search.scan.collectors import SortedCollector
 from millstream_server.storage.batches.plain_records import plain_record
 
+if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
+    from millstream_server.logs.columns.table import Integers
+    from millstream_server.search.scan.selected_rows import SelectedRows
+
+# The nanoseconds of this many rows are found together. The size of the hits may allow fewer.
+_ROWS_PER_CALL = 512
 _TEXT_LENGTH_MAX = 200
 _MATCHES_MAX = 16
 # A message has at most 16 MiB, and also holds other hits and a cursor.
@@ -40,10 +45,8 @@ class HitSelection:
         return ()
 
 
-class HitCollector(LineCollector):
+class HitCollector(SortedCollector):
     """The hits of a scan."""
-
-    returns_hits = True
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
         super().__init__(term)
@@ -52,48 +55,62 @@ class HitCollector(LineCollector):
         self._as_text = request.hits.text
         self._hits: list[tuple[tuple[int, int, int], search_pb.SearchHit]] = []
         self._size_bytes = 0
-        after = request.after
-        self._after = (
-            (after.timestamp_ms, after.nanos, after.offset) if request.HasField("after") else None
-        )
         self._too_large_offset: int | None = None
-        self.needs_lines = request.hits.interpret
         self.sorts_by_record_nanos = request.sort_by_nanos
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Add a record that matches, unless the search has returned it before."""
+    def add_rows(self, rows: "SelectedRows") -> int:
+        """Add the nearest rows that the search has not returned before."""
+        wanted = self.unreturned(rows)
+        hits_left = max(1, self._request.hits_max - len(self._hits))
+        portion = wanted.nearest(min(hits_left, _ROWS_PER_CALL))
+        if not len(portion):
+            return len(rows)
+        nanos = self.nanos_of(portion).tolist()
+        for index in portion.one_by_one():
+            self.add_hit(portion, index, nanos[index])
+            if self.is_full or rows.context.is_late():
+                break
+        return rows.count_through(int(rows.rows.searchsorted(portion.rows[index])))
+
+    def nanos_of(self, rows: "SelectedRows") -> "Integers":
+        """Return ``record_nanos``, or zeros for a search that does not sort by them."""
+        return rows.record_nanos if self.sorts_by_record_nanos else 0 * rows.rows
+
+    def unreturned(self, rows: "SelectedRows") -> "SelectedRows":
+        """Return the rows after the search's position. The time range of the scan has excluded the
+        milliseconds before it."""
+        if not self._request.HasField("after"):
+            return rows
+        after = self._request.after
+        is_tied = rows.sort_ms == after.timestamp_ms
+        if not is_tied.any():
+            return rows
+        tied = rows.take(is_tied)
+        nanos = self.nanos_of(tied)
+        is_after = lt if self._request.newest_first else gt
+        has_later_offset = (nanos == after.nanos) & is_after(tied.offsets, after.offset)
+        is_wanted = ~is_tied
+        is_wanted[is_tied] = is_after(nanos, after.nanos) | has_later_offset
+        return rows.take(is_wanted)
+
+    def add_hit(self, rows: "SelectedRows", index: int, nanos: int) -> None:
+        """Add one row."""
         request = self._request
-        _, _, key, value, headers = fields
-        nanos = record_nanos(value, headers, sort_ms) if self.sorts_by_record_nanos else 0
-        position = sort_ms, nanos, offset
-        if self._was_returned(position):
-            return
+        _, _, key, value, headers = rows.record(index)
         record = plain_record(key, value, headers, text=self._as_text)
         record.partition = request.partition
-        record.offset = offset
-        record.timestamp_ms = time_ms
-        record.leader_epoch = epoch
+        record.offset = rows.offsets.item(index)
+        record.timestamp_ms = rows.times_ms.item(index)
+        record.leader_epoch = rows.epochs.item(index)
         hit = search_pb.SearchHit(topic=request.topic, record=record, nanos=nanos)
-        if self._highlighted is not None and line is not None:
-            texts = dict.fromkeys(map(_shortened, self._highlighted.matched_texts(line)))
+        if self._highlighted is not None:
+            texts = dict.fromkeys(
+                map(_shortened, self._highlighted.matched_texts(rows.line(index)))
+            )
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
-        if self.needs_lines and line is not None:
-            hit.line.CopyFrom(interpret(line, time_ms))
-        self._keep(position, hit)
-
-    def _was_returned(self, position: tuple[int, int, int]) -> bool:
-        after = self._after
-        if after is None:
-            return False
-        return position >= after if self._request.newest_first else position <= after
+        if request.hits.interpret:
+            hit.line.CopyFrom(interpret(rows.line(index), record.timestamp_ms))
+        self._keep((rows.sort_ms.item(index), nanos, record.offset), hit)
 
     def _keep(self, position: tuple[int, int, int], hit: search_pb.SearchHit) -> None:
         request = self._request

@@ -5,19 +5,21 @@ Entries travel as hits, so the search sorts them like any other hits.
 
 from array import array
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, msgpack
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
-from millstream_server.logs.line.streams import loki_nanos
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.results.hits import HitCollector
 from millstream_server.search.scan.messages import searched_times
-from millstream_server.storage.batches.kafka_records import Fields
+
+if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
+    from millstream_server.logs.columns.table import Integers
+    from millstream_server.search.scan.selected_rows import SelectedRows
 
 # A record's timestamp can lie beyond the years that 64 bits of nanoseconds cover.
 _TIME_NS_MAX = (1 << 63) - 1
@@ -50,35 +52,43 @@ class LogEntryCollector(HitCollector):
         self._pipeline = term
         self.sorts_by_record_nanos = False
         times_ms = searched_times(request)
-        self._start_ns = times_ms.start * NANOS_PER_MS + request.log_entries.start_nanos
-        self._end_ns = times_ms.stop * NANOS_PER_MS - request.log_entries.end_nanos
+        # The first and the last millisecond, and the nanoseconds of each that are in the range.
+        self._first_ms = times_ms.start
+        self._last_ms = times_ms.stop - 1
+        self._start_nanos = request.log_entries.start_nanos
+        self._stop_nanos = NANOS_PER_MS - request.log_entries.end_nanos
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Add a record that matches, if its exact time is in the range."""
-        place = self._request.topic, self._request.partition, offset
-        _, _, _, value, headers = fields
-        nanos = loki_nanos(value, headers, sort_ms, place)
-        time_ns = sort_ms * NANOS_PER_MS + nanos
-        position = sort_ms, nanos, offset
-        if not self._start_ns <= time_ns < self._end_ns or self._was_returned(position):
-            return
-        found = None if line is None else self._pipeline.process(line)
+    def nanos_of(self, rows: "SelectedRows") -> "Integers":
+        """Return ``loki_nanos``."""
+        return rows.loki_nanos
+
+    def unreturned(self, rows: "SelectedRows") -> "SelectedRows":
+        """Return the rows after the search's position whose exact time is in the range."""
+        rows = super().unreturned(rows)
+        is_at_edge = (rows.sort_ms == self._first_ms) | (rows.sort_ms == self._last_ms)
+        if not is_at_edge.any():
+            return rows
+        edge = rows.take(is_at_edge)
+        is_early = (edge.sort_ms == self._first_ms) & (edge.loki_nanos < self._start_nanos)
+        is_late = (edge.sort_ms == self._last_ms) & (edge.loki_nanos >= self._stop_nanos)
+        is_wanted = ~is_at_edge
+        is_wanted[is_at_edge] = ~(is_early | is_late)
+        return rows.take(is_wanted)
+
+    def add_hit(self, rows: "SelectedRows", index: int, nanos: int) -> None:
+        """Add one row as an entry."""
+        sort_ms = rows.sort_ms.item(index)
+        offset = rows.offsets.item(index)
+        found = self._pipeline.process(rows.line(index))
         assert found is not None
+        time_ns = sort_ms * NANOS_PER_MS + nanos
         time_ns = max(-_TIME_NS_MAX, min(time_ns, _TIME_NS_MAX))
         entry = LogEntry(time_ns, found.text, found.stream, found.metadata, found.parsed)
         hit = search_pb.SearchHit(topic=self._request.topic, nanos=nanos)
         hit.record.partition = self._request.partition
         hit.record.offset = offset
         hit.record.value = _encode(entry)
-        self._keep(position, hit)
+        self._keep((sort_ms, nanos, offset), hit)
 
 
 class LogEntryRange:

@@ -2,12 +2,11 @@
 
 from millstream.v1.broker_service_pb2 import SubscribedRecord
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.split_lines import split_ids_in
 from millstream_server.search.language.erasure_query import ErasureQuery, LineContent
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.collectors import LineCollector
-from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.storage.batches.plain_records import plain_record
 
 # The broker's event loop handles each piece.
@@ -25,17 +24,9 @@ class SplitPieceCollector(LineCollector):
         self._pieces: list[pb.LinePiece] = []
         self._content_bytes = 0
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
+    def add_row(self, rows: SelectedRows, index: int) -> None:
         """Add a record if it is a piece."""
-        _, _, key, value, headers = fields
+        _, _, key, value, headers = rows.record(index)
         split_ids = split_ids_in(headers)
         if not split_ids:
             return
@@ -46,9 +37,9 @@ class SplitPieceCollector(LineCollector):
         else:
             record.Clear()
         record.partition = self._partition
-        record.offset = offset
-        record.timestamp_ms = time_ms
-        record.leader_epoch = epoch
+        record.offset = rows.offsets.item(index)
+        record.timestamp_ms = rows.times_ms.item(index)
+        record.leader_epoch = rows.epochs.item(index)
         piece = pb.LinePiece(split_id=split_ids[0], size_bytes=size_bytes, record=record)
         self._pieces.append(piece)
         self.is_full = len(self._pieces) >= _PIECES_MAX or self._content_bytes >= _CONTENT_BYTES_MAX

@@ -1,16 +1,14 @@
 """The interface between a scan and the kinds of result, and the table of those kinds. No I/O.
 
-A *collector* builds the bounded result of one scan. The scan knows no kind of result. It only asks
-in which forms the collector can take lines, and then uses the cheapest form that its source offers.
-For a count by level, one row group of a sealed segment may thus arrive as finished counts, and the
-next one line by line.
+A *collector* builds the bounded result of one scan. The scan knows no kind of result. It passes the
+matching rows of each block to ``add_rows``. The only shortcut is the summaries of a sealed segment:
+for a count by level, one row group may arrive as finished counts, and the next one as rows.
 
-A ``LineCollector`` takes the lines that match the request's filter. A ``ColumnCollector`` takes
-whole columns, and selects the rows itself.
+The broker imports this module, so it must not load numpy.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -19,49 +17,22 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.language.terms import Term
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
-from millstream_server.search.scan.source import Candidate, StreamSink
+from millstream_server.search.scan.source import StreamSink
 from millstream_server.storage.batches.kafka_records import Fields
 
 if TYPE_CHECKING:
-    from millstream_server.search.scan.column_block import ColumnBlock
-    from millstream_server.search.scan.probes import Probes
+    from millstream_server.logs.columns.table import Integers
     from millstream_server.search.scan.selected_rows import SelectedRows
 
 
-class Collector(ABC):
-    """Builds the result of one scan."""
+class LineCollector(ABC):
+    """Builds the result of one scan from the rows that match."""
 
     #: True if the scan should stop, and leave the rest of its chunk to other scans.
     is_full = False
-
-    @abstractmethod
-    def write(self, response: pb.SearchSpanResponse) -> None:
-        """Put the result into a response."""
-
-
-class ColumnCollector(Collector):
-    """Takes all rows of the time range in blocks of columns, the last block first."""
-
-    #: The fields for which the blocks should have columns.
-    field_names: Sequence[str] = ()
-
-    @abstractmethod
-    def add_columns(self, block: "ColumnBlock", end_offset: int, probes: "Probes") -> None:
-        """Take a block. The records from ``end_offset`` on were in earlier blocks."""
-
-
-class LineCollector(Collector):
-    """Takes the lines that match, one at a time."""
-
     #: True if ``add`` needs the parsed line even when there is no filter.
     needs_lines = False
-    #: True if the broker sorts the result by time, so the rest of the chunk needs bounds.
-    returns_hits = False
-    #: True once such a result has a hit.
-    has_hits = False
-    #: True if the hits of one millisecond are sorted by ``record_nanos``.
-    sorts_by_record_nanos = False
-    #: If set, a source may pass whole streams to this function instead of yielding their lines.
+    #: If set, a source may pass whole streams to this function instead of yielding their rows.
     stream_sink: StreamSink | None = None
 
     def __init__(self, term: Term | None) -> None:
@@ -100,22 +71,44 @@ class LineCollector(Collector):
         """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
         raise NotImplementedError
 
+    @abstractmethod
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result into a response."""
 
-class BulkCollector(LineCollector):
-    """Decodes many lines together, and can exceed its limits by some hundred lines."""
+
+class SortedCollector(LineCollector):
+    """Takes hits, which the broker sorts by their timestamps, nanoseconds and offsets."""
+
+    has_hits = False
+    #: True if the nanoseconds are ``record_nanos``.
+    sorts_by_record_nanos = False
 
     @abstractmethod
-    def add_all(self, hits: Sequence[Candidate]) -> None:
-        """Take several records that match."""
+    def nanos_of(self, rows: "SelectedRows") -> "Integers":
+        """Return the nanoseconds by which some rows sort."""
+
+    @abstractmethod
+    def unreturned(self, rows: "SelectedRows") -> "SelectedRows":
+        """Return those of some matching rows that the search still needs."""
+
+    @abstractmethod
+    def add_hit(self, rows: "SelectedRows", index: int, nanos: int) -> None:
+        """Take one of the ``unreturned`` rows."""
 
 
 class GroupCollector(LineCollector):
-    """Also takes lines that a source has counted by their summaries or columns."""
+    """Takes lines that have been counted by their summaries or cells."""
 
     #: The groups in which the source must count.
     counting: SearchCounting
     #: None if the timestamp of a line determines its bucket.
     borders: FineBorders | None = None
+
+    def add_rows(self, rows: "SelectedRows") -> int:
+        """Count rows by their cells. Only those with irregular cells go to ``add``."""
+        from millstream_server.search.scan.row_counts import count_matches
+
+        return count_matches(self, rows)
 
     @abstractmethod
     def add_groups(self, groups: GroupCounts) -> None:
@@ -123,18 +116,20 @@ class GroupCollector(LineCollector):
 
 
 class ResultKind(NamedTuple):
-    """Locates the collector of a kind. Its module is imported on first use, so that a worker which
-    only returns hits never loads numpy."""
+    """Locates the collector of a kind. Its module is imported on first use, because the broker
+    must not load numpy."""
 
     module: str
     #: The class or function that is called with the request and its compiled filter.
     factory: str
     #: An erasure must also find aborted records, and must not fail on lines that cannot be parsed.
     is_for_erasure: bool = False
+    #: Standing queries scan backwards, and need the rest of a chunk in one piece.
+    is_standing: bool = False
 
-    def new_collector(self, request: pb.SearchSpanRequest, term: Term | None) -> Collector:
+    def new_collector(self, request: pb.SearchSpanRequest, term: Term | None) -> LineCollector:
         """Return the collector for one scan."""
-        factory: Callable[[pb.SearchSpanRequest, Term | None], Collector]
+        factory: Callable[[pb.SearchSpanRequest, Term | None], LineCollector]
         factory = getattr(import_module(self.module), self.factory)
         return factory(request, term)
 
@@ -148,7 +143,7 @@ KINDS = {
         "millstream_server.search.results.patterns.collector", "SignatureCollector"
     ),
     "standing": ResultKind(
-        "millstream_server.search.results.standing.collector", "StandingCollector"
+        "millstream_server.search.results.standing.collector", "StandingCollector", is_standing=True
     ),
     "log_entries": ResultKind("millstream_server.search.results.log_entries", "LogEntryCollector"),
     "samples": ResultKind("millstream_server.search.results.samples.collector", "sample_collector"),

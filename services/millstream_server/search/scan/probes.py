@@ -8,25 +8,22 @@ Usually a hit or the first line of a sample matches the probe. Otherwise, the pr
 are examined, up to a limit. A probe is reported as excluded only if none is left.
 """
 
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.numbers import number_in
 from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.messages import ScanFilter, filter_of
-from millstream_server.search.scan.source import (
-    Decode,
-    RecordSource,
-    Selection,
-    candidates_in,
-)
+from millstream_server.search.scan.record_block import fields_named_by
+from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+from millstream_server.search.scan.source import RecordSource, Selection
 
-# The work for a line is its size, plus one of these amounts.
+# The work for a line is its size, plus this amount.
 _PARSING_WORK = 1000
-_SKIPPING_WORK = 20
 _SAMPLE_WORK_MAX = 1 << 20
 _CANDIDATES_WORK_MAX = 1 << 20
 # This covers a chunk of batches, but only a few row groups of a sealed segment.
@@ -39,12 +36,15 @@ _NAME_LENGTH_MAX = 100
 class Probes:
     """The probes of one scan."""
 
-    def __init__(self, request: pb.SearchSpanRequest, times_ms: range) -> None:
+    def __init__(
+        self, request: pb.SearchSpanRequest, times_ms: range, is_late: Callable[[], bool]
+    ) -> None:
         """Raises QueryError."""
         self._request = request
         self._asked = request.probes
         self._offsets = range(request.start_offset, request.end_offset)
         self._times_ms = times_ms
+        self._is_late = is_late
         self._work_left = 0
         # A line for each name that may be suggested in place of a missing field.
         self._examples: dict[str, ParsedLine] = {}
@@ -53,10 +53,15 @@ class Probes:
             text: term for text in self._asked.queries if (term := compiled(ScanFilter(text)).term)
         }
 
-    def try_on(self, line: ParsedLine) -> None:
-        """Note the probes that a line matches."""
-        for text in [text for text, term in self.pending.items() if term.matches(line)]:
-            del self.pending[text]
+    def try_on(self, rows: SelectedRows) -> None:
+        """Note the probes that any of some hits matches."""
+        if not self.pending or not len(rows):
+            return
+        rows = rows.within(rows.context.for_side_work(self._is_late))
+        for text, term in list(self.pending.items()):
+            certain, possible = term.decide(rows.stored_table(fields_named_by(term)))
+            if certain.any() or _has_match(ScanFilter(text), rows.take(possible)):
+                del self.pending[text]
 
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
         """Look for lines that match the remaining probes, and write the results."""
@@ -64,16 +69,13 @@ class Probes:
             if source.has_known_match(self._selection(ScanFilter(text))):
                 del self.pending[text]
         if self.pending and not self._asked.hits_only and not self._begins_late(source):
-            # A batch that cannot be decoded leaves the question open. If it may have hits, the scan
-            # reports it.
-            with suppress(ValueError):
-                if not self._asked.without_sample:
-                    self._sample(source, results)
-                self._examine_candidates(source, results)
-                own_filter = filter_of(self._request)
-                if self.pending and own_filter.text and results.sampled_lines:
-                    self._work_left = _SAMPLE_WORK_MAX
-                    self._note_names(islice(self._lines(source, own_filter), _SAMPLE_LINES))
+            if not self._asked.without_sample:
+                self._sample(source, results)
+            self._examine_candidates(source, results)
+            own_filter = filter_of(self._request)
+            if self.pending and own_filter.text and results.sampled_lines:
+                self._work_left = _SAMPLE_WORK_MAX
+                self._note_names(islice(self._lines(source, own_filter), _SAMPLE_LINES))
             self._write_names(results)
         results.matched.extend(text for text in self._asked.queries if text not in self.pending)
 
@@ -81,8 +83,7 @@ class Probes:
         """True if the chunk begins after the time range, so a sample would probably be empty."""
         if not self._request.HasField("until_ms"):
             return False
-        first_ms = source.bound_ms(range(1), self._offsets, backwards=False, is_late=lambda: False)
-        return first_ms is not None and first_ms >= self._times_ms.stop
+        return source.begins_after(self._times_ms.stop, self._offsets)
 
     def _sample(self, source: RecordSource, results: pb.ProbeResults) -> None:
         self._work_left = _SAMPLE_WORK_MAX
@@ -90,7 +91,8 @@ class Probes:
         for line in islice(self._lines(source, ScanFilter()), _SAMPLE_LINES):
             results.sampled_lines += 1
             sample.append(line)
-            self.try_on(line)
+            for text in [text for text, term in self.pending.items() if term.matches(line)]:
+                del self.pending[text]
             if not self.pending:
                 return
         self._note_names(sample)
@@ -122,24 +124,48 @@ class Probes:
     def _selection(self, wanted: ScanFilter) -> Selection:
         return Selection(self._offsets, self._times_ms, wanted, backwards=False)
 
-    def _blocks(self, source: RecordSource, wanted: ScanFilter) -> Iterator[tuple[int, Decode]]:
-        """Yield the first blocks that may match. If there are more, no work is left."""
+    def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[ParsedLine]:
+        """Yield the candidates of a filter that are in the time range, while work is left. If any
+        may be missing, no work is left afterwards."""
+        request = self._request
+        context = ScanContext(
+            request.topic, request.partition, backwards=False, is_late=self._is_late
+        )
         bytes_left = _DECODED_BYTES_MAX
-        for index, decode in source.blocks(self._selection(wanted)):
-            if bytes_left <= 0:
+        for step in source.steps(self._selection(wanted)):
+            # A batch that cannot be decoded leaves the question open.
+            if step.undecodable or (step.block is not None and bytes_left <= 0):
                 self._work_left = 0
                 return
-            bytes_left -= source.size_bytes(range(index, index + 1))
-            yield index, decode
+            if step.block is None:
+                continue
+            bytes_left -= step.size_bytes
+            in_range = step.rows_in(self._offsets, self._times_ms)
+            rows = _candidates(wanted, SelectedRows(step.block, in_range, context))
+            for line in map(rows.line, rows.one_by_one()):
+                self._work_left -= _PARSING_WORK + len(line.value or b"")
+                yield line
+                if self._work_left <= 0:
+                    return
 
-    def _lines(self, source: RecordSource, wanted: ScanFilter) -> Iterator[ParsedLine]:
-        """Yield the candidates of a filter that are in the time range, while work is left."""
-        for sort_ms, _, _, _, fields in candidates_in(self._blocks(source, wanted)):
-            if sort_ms in self._times_ms:
-                _, _, key, value, headers = fields
-                self._work_left -= _PARSING_WORK + len(value or b"")
-                yield ParsedLine(self._request.topic, key, value, headers)
-            else:
-                self._work_left -= _SKIPPING_WORK
-            if self._work_left <= 0:
-                return
+
+def _candidates(wanted: ScanFilter, rows: SelectedRows) -> SelectedRows:
+    """Like ``RowFilter.screen``, but ignore what earlier parsing has found out. A line that does
+    not match may have the name of a field in another letter case."""
+    term, prefilter = compiled(wanted)
+    if term is not None and rows.block.is_sealed:
+        rows = rows.take(term.decide(rows.stored_table(fields_named_by(term))).possible)
+    if not len(rows):
+        return rows
+    return SelectedRows(
+        rows.block, rows_with_literals(prefilter, rows.block, rows.rows), rows.context
+    )
+
+
+def _has_match(probe: ScanFilter, rows: SelectedRows) -> bool:
+    """True if one of some rows is found to match. Usually the first one does."""
+    term, prefilter = compiled(probe)
+    assert term is not None
+    if not len(rows):
+        return False
+    return term.matches(rows.line(0)) or len(RowFilter(term, prefilter).matches(rows).rows) > 0

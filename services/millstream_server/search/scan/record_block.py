@@ -2,6 +2,9 @@
 
 A block looks the same whether it is a row group of a sealed segment or some decoded batches. Its
 columns may be read on first use, so a count by a stored field never decompresses the values.
+
+A block parses only the rows for which it is asked, and remembers the result. For example, if a
+filter has parsed 900 rows and 800 of them match, the count takes its cells from the same lines.
 """
 
 from abc import ABC, abstractmethod
@@ -12,16 +15,32 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Strings, strings_of
+from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.block_cache import BlockMemory, ExtractedCells, ParsedRows
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.storage.batches.kafka_records import Fields
+
+# One selection of rows is usually the filter's, and another the collector's.
+_PARSED_SELECTIONS_MAX = 2
+_VERDICTS_MAX = 8
+# Extracting a field from parsed lines is at least this many times as fast as parsing them.
+_PARSING_FACTOR = 4
 
 
 class RecordBlock(ABC):
     """Rows in the order of their offsets. A list of rows is always ascending."""
 
-    row_count: int
+    #: True if sealing has stored columns for the frequent fields.
+    is_sealed = False
+
+    def __init__(self, row_count: int, memory: BlockMemory) -> None:
+        self.row_count = row_count
+        self._memory = memory
 
     @property
     @abstractmethod
@@ -58,32 +77,117 @@ class RecordBlock(ABC):
     def headers(self) -> HeaderSets:
         """The headers of each row."""
 
+    @abstractmethod
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the cells that are known without parsing. All other cells are irregular."""
-        return FieldTable(self.row_count, {})
 
     def stored_nanos(self) -> Integers | None:
         """Return ``record_nanos`` for each row, if that is known without parsing."""
         return None
 
-    @cached_property
-    def raw(self) -> RawLines:
-        """The values and the headers."""
-        return RawLines(self.values, self.headers)
+    def may_match(self, wanted: ScanFilter) -> bool:
+        """False if an index shows that no row matches."""
+        return True
+
+    def may_have_escapes(self) -> bool:
+        """False if an index shows that the rows spell all their texts literally."""
+        return True
+
+    def keep(self) -> None:  # noqa: B027 (most blocks are kept anyway)
+        """Note that another scan will soon need this block."""
+
+    def rows_in(self, offsets: range, times_ms: range) -> Integers:
+        """Return the rows at some offsets and in a time range."""
+        return np.flatnonzero(within(self.offsets, offsets) & within(self.sort_ms, times_ms))
+
+    def all_rows(self) -> Integers:
+        """Return the number of each row."""
+        return np.arange(self.row_count)
 
     @cached_property
     def value_strings(self) -> Strings:
         """The buffers of the values."""
         return strings_of(self.values)
 
+    def record(self, row: int) -> Fields:
+        """Return the key, the value and the headers of one row. Its deltas are zero."""
+        value = _item_of(self.value_strings, row)
+        return 0, 0, _item_of(self.keys, row), value, self.headers.at(row)
+
+    def verdict(self, term: Term) -> MatchVerdict:
+        """Return what is known about the rows that match. The stored fields give the first verdict,
+        and the filter narrows it in place."""
+        verdicts = self._memory.verdicts
+        if term not in verdicts:
+            certain, possible = term.decide(self.stored_fields(fields_named_by(term)))
+            if len(verdicts) >= _VERDICTS_MAX:
+                del verdicts[next(iter(verdicts))]
+            verdicts[term] = MatchVerdict(certain.copy(), possible.copy())
+        return verdicts[term]
+
     def parsed(self, rows: Integers) -> ParsedLines:
         """Return the lines of exactly these rows."""
-        return ParsedLines(self.raw if len(rows) == self.row_count else self.raw.take(rows))
+        recent = self._memory.parsed
+        for index, parsed in enumerate(recent):
+            if np.array_equal(parsed.rows, rows):
+                recent.append(recent.pop(index))
+                return parsed.lines
+        raw = RawLines(self.values, self.headers)
+        lines = ParsedLines(raw if len(rows) == self.row_count else raw.take(rows))
+        if len(recent) >= _PARSED_SELECTIONS_MAX:
+            costs = [each.size_bytes for each in recent]
+            del recent[costs.index(min(costs))]
+        recent.append(ParsedRows(rows, lines))
+        return lines
 
     def extracted_fields(self, rows: Integers, names: Sequence[str]) -> FieldTable:
-        """Parse some rows for some fields."""
-        return self.parsed(rows).table(names)
+        """Return the cells that the bulk parser finds in some rows. Each name must be a label's, or
+        that of a field that ``has_cells``."""
+        extracted = self._memory.extracted
+        missing = [
+            name
+            for name in names
+            if name not in extracted or not _includes(extracted[name].rows, rows)
+        ]
+        if missing:
+            parsed = self._parsed_around(rows)
+            table = parsed.lines.table(missing)
+            extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
+        return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
 
-    def all_rows(self) -> Integers:
-        """Return the number of each row."""
-        return np.arange(self.row_count)
+    def _parsed_around(self, rows: Integers) -> ParsedRows:
+        """Return lines that include these rows. Further rows cost little if they are parsed."""
+        for parsed in self._memory.parsed:
+            is_cheaper = parsed.has_layers and len(parsed.rows) <= _PARSING_FACTOR * len(rows)
+            if is_cheaper and _includes(parsed.rows, rows):
+                return parsed
+        return ParsedRows(rows, self.parsed(rows))
+
+
+def fields_named_by(term: Term | None) -> list[str]:
+    """Return the fields and labels on which a filter has conditions."""
+    conditions = () if term is None else term.conditions()
+    return list(dict.fromkeys(condition.field.name for condition in conditions))
+
+
+def within(numbers: Integers, wanted: range) -> Mask:
+    """Return which numbers lie in a range."""
+    return (numbers >= wanted.start) & (numbers < wanted.stop)
+
+
+def _item_of(strings: Strings | None, row: int) -> bytes | None:
+    if strings is None or (strings.is_null is not None and strings.is_null[row]):
+        return None
+    return strings.data[strings.bounds.item(row) : strings.bounds.item(row + 1)].tobytes()
+
+
+def _includes(outer: Integers, inner: Integers) -> bool:
+    positions = outer.searchsorted(inner)
+    return bool((positions < len(outer)).all()) and np.array_equal(outer[positions], inner)
+
+
+def _cells_at(extracted: ExtractedCells, rows: Integers) -> Cells:
+    cells = extracted.cells
+    if len(rows) == len(extracted.rows):
+        return cells
+    return Cells(cells.codes[extracted.rows.searchsorted(rows)], cells.distinct)

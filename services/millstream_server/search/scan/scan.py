@@ -1,34 +1,30 @@
 """Scans the records of one chunk. No I/O.
 
-For ``level>=error``, the source yields only the *candidates* that its index and the prefilter
-cannot exclude. The scan parses each candidate, applies the filter, and passes the matches to the
-collector of the request's kind of result.
+For ``level>=error``, the source yields the blocks that its index cannot exclude. The filter selects
+their matching rows, and the collector of the request's kind of result receives them.
 
 The scan runs in the direction of the search. It stops early when the collector is full or the time
-is used up, and then returns the rest of the chunk.
+is used up, and then returns the rest of the chunk. It normally stops between two blocks, because
+the bulk parser needs a bounded time for a block. Only the line parser and a full collector stop it
+within a block, which is then cached for the next scan.
 """
 
-from collections.abc import Callable, Iterator
-from itertools import islice, pairwise
+from collections.abc import Callable
 
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import STREAM_HEADER, ParsedLine
-from millstream_server.logs.line.fine_time import digits_of
-from millstream_server.logs.line.streams import record_nanos
 from millstream_server.search.language.parser import QueryError
-from millstream_server.search.scan.bulk_counts import BulkCounts
+from millstream_server.search.scan.chunk_rest import ChunkRest
 from millstream_server.search.scan.collectors import (
-    BulkCollector,
-    ColumnCollector,
     GroupCollector,
     LineCollector,
+    SortedCollector,
     kind_of,
 )
-from millstream_server.search.scan.column_scan import scan_columns
 from millstream_server.search.scan.compiled import compiled
+from millstream_server.search.scan.first_hits import FirstHits
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
     ScanFilter,
@@ -38,25 +34,17 @@ from millstream_server.search.scan.messages import (
     unreturned_times,
 )
 from millstream_server.search.scan.probes import Probes
-from millstream_server.search.scan.source import (
-    Block,
-    RecordSource,
-    Selection,
-    candidates_in,
-)
+from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
+from millstream_server.search.scan.source import RecordSource, Selection, SourceStep, overlap
 
-# The rest of a chunk is divided, so that later scans read little more than they need.
-_REST_PIECES = 4
-# The last scan of a piece is a short one, so a piece should be long enough for this many scans.
-_SCANS_PER_PIECE = 3
-# Locating the records of a large block can use up the time. A scan that is late still examines one
-# in this many of its records, which limits how often they are located.
+# The bulk work on a block can use up the time. A scan that is late still examines one in this many
+# of its rows one by one, which limits how often the block is scanned.
 _LATE_SCANS_PER_BLOCK = 64
-# Decoding a block of this size takes longer than starting another scan.
+# Reading a block of this size takes longer than starting another scan.
 _LARGE_BLOCK_BYTES = 2 * 1024 * 1024
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
 _TIED_HITS_MIN = 8
-_BULK_LINES = 256
 
 
 def scan(
@@ -65,11 +53,7 @@ def scan(
     """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it."""
     _check_covers(source, request)
     try:
-        collector = kind_of(request).new_collector(request, compiled(filter_of(request)).term)
-        if isinstance(collector, ColumnCollector):
-            return scan_columns(source, request, is_late, collector)
-        assert isinstance(collector, LineCollector)
-        return _LineScan(source, request, is_late, collector).run()
+        return _ChunkScan(source, request, is_late).run()
     except QueryError as error:  # The broker that accepted the query may have another version.
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
@@ -80,258 +64,237 @@ def scan(
 
 def _check_covers(source: RecordSource, request: pb.SearchSpanRequest) -> None:
     """Raise CorruptBatchError unless a source covers a chunk."""
-    indexes = range(source.block_count)
-    if not indexes or not (
-        request.start_offset in source.offsets(indexes[:1])
-        and request.end_offset <= source.offsets(indexes).stop
-    ):
+    parts = range(source.part_count)
+    covered = source.offsets(parts) if parts else range(0)
+    if request.start_offset not in covered or request.end_offset > covered.stop:
         raise CorruptBatchError("the batches do not have the expected offsets")
 
 
-class _LineScan:
+class _BlockDeadline:
+    """Decides whether a scan should stop within a block."""
+
+    def __init__(self, is_late: Callable[[], bool]) -> None:
+        self._is_late = is_late
+        self._checks_left = 0
+
+    def begin(self, row_count: int) -> None:
+        self._checks_left = row_count // _LATE_SCANS_PER_BLOCK
+
+    def has_passed(self) -> bool:
+        self._checks_left -= 1
+        return self._checks_left < 0 and self._is_late()
+
+
+class _ChunkScan:
     def __init__(
-        self,
-        source: RecordSource,
-        request: pb.SearchSpanRequest,
-        is_late: Callable[[], bool],
-        collector: LineCollector,
+        self, source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
     ) -> None:
         self._source = source
         self._request = request
-        self._topic = request.topic
-        self._offsets = range(request.start_offset, request.end_offset)
         self._is_late = is_late
-        self._filter = filter_of(request)
-        self._prefilter = compiled(self._filter).prefilter
-        self._backwards = request.newest_first
-        self._collector = collector
-        self._counts = collector if isinstance(collector, GroupCollector) else None
-        self._reports_deep_lines = not kind_of(request).is_for_erasure
-        self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
-        self._has_matches = False
+        self._offsets = range(request.start_offset, request.end_offset)
         self._times_ms = unreturned_times(request)
-        self._probes = Probes(request, searched_times(request))
+        self._kind = kind_of(request)
+        self._backwards = request.newest_first or self._kind.is_standing
+        term, prefilter = compiled(filter_of(request))
+        self._collector: LineCollector = self._kind.new_collector(request, term)
+        self._filter = RowFilter(self._collector.term, prefilter)
+        self._deadline = _BlockDeadline(is_late)
+        self._context = ScanContext(
+            request.topic,
+            request.partition,
+            backwards=self._backwards,
+            is_late=self._deadline.has_passed,
+        )
+        self._probes = Probes(request, searched_times(request), self._deadline.has_passed)
+        self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
+        # True if the search should see the hits before another large block is read.
+        self._has_first_hits = False
 
     def run(self) -> pb.SearchSpanResponse:
         response = self._response
-        source = self._source
         collector = self._collector
-        response.searched_bytes = source.size_bytes(range(source.block_count))
+        if self._request.may_omit_hits and isinstance(collector, SortedCollector):
+            border = self._scan_by_time(collector)
+        else:
+            border = self._scan_by_offset()
+        if border is not None:
+            self._write_rest(border)
+        size_bytes = self._source.size_bytes(range(self._source.part_count))
+        rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
+        response.searched_bytes = max(0, size_bytes - rest_bytes)
+        if response.HasField("omitted"):
+            omitted = response.omitted
+            share = (omitted.end_offset - omitted.start_offset) / len(self._offsets)
+            omitted.size_bytes = min(round(share * size_bytes), response.searched_bytes)
+        self._report_deep_line()
+        collector.write(response)
+        if isinstance(collector, SortedCollector) and collector.sorts_by_record_nanos:
+            self._tighten_bounds()
+        self._probes.finish(self._source, response.probes)
+        return response
+
+    def _selection(self) -> Selection:
+        collector = self._collector
         selection = Selection(
             self._offsets,
             self._times_ms,
-            self._filter,
+            filter_of(self._request),
             self._backwards,
             stream_sink=collector.stream_sink,
         )
-        counts = self._counts
-        if counts is not None:
-            selection = selection._replace(counting=counts.counting, borders=counts.borders)
-        blocks = source.blocks(selection)
-        bulk = None
-        if counts is not None and (counts.term or counts.needs_lines):
-            bulk = BulkCounts(selection, counts, self._probes)
-            blocks = bulk.blocks(blocks, self._is_late)
-        for index, decode in blocks:
-            stop = None
-            try:
-                block = decode()
-                if block is not None:
-                    stop = self._scan_block(block)
-                    self._count_others(block, stop)
-            except ValueError as error:
-                offset = source.offsets(range(index, index + 1)).start
-                report_undecodable(response, offset, str(error))
-            if stop is None and (
-                collector.is_full or self._has_first_hits(index) or self._is_late()
-            ):
-                offsets = source.offsets(range(index, index + 1))
-                stop = offsets.start if self._backwards else offsets.stop
-            if stop is not None:
-                response.remaining.extend(self._rest(index, stop))
-                break
-        if bulk is not None:
-            bulk.finish()
-        rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
-        response.searched_bytes -= min(rest_bytes, response.searched_bytes)
-        response.has_matches = self._has_matches
-        collector.write(response)
-        if self._backwards and collector.sorts_by_record_nanos:
-            self._tighten_bounds()
-        self._probes.finish(source, response.probes)
-        return response
+        if isinstance(collector, GroupCollector):
+            return selection._replace(counting=collector.counting, borders=collector.borders)
+        return selection
 
-    def _has_first_hits(self, index: int) -> bool:
-        """True if the merge should see the hits before another large block is decoded. A search of
-        many partitions would otherwise collect all the hits that it needs in each of them."""
-        return (
-            self._request.needs_few_hits
-            and self._collector.has_hits
-            and self._source.size_bytes(range(index, index + 1)) >= _LARGE_BLOCK_BYTES
-        )
+    def _scan_by_offset(self) -> int | None:
+        """Pass the matching rows to the collector. If the scan stops early, return the offset at
+        which the scanned part borders on the rest."""
+        collector = self._collector
+        for step in self._source.steps(self._selection()):
+            if step.counts is not None:
+                assert isinstance(collector, GroupCollector)
+                collector.add_groups(step.counts)
+            rows = self._open(step)
+            last_offset = None if rows is None else self._collect(rows)
+            if rows is not None and last_offset is not None:
+                rows.block.keep()
+                return last_offset if self._backwards else last_offset + 1
+            has_hits = isinstance(collector, SortedCollector) and collector.has_hits
+            self._has_first_hits = has_hits and self._should_pause(step)
+            if collector.is_full or self._has_first_hits or self._is_late():
+                return self._far_border(step)
+        return None
+
+    def _collect(self, rows: SelectedRows) -> int | None:
+        """Filter and collect the rows of a block. If that stops early, return the last offset."""
+        matching, last_offset = self._filter.matches(rows)
+        self._response.has_matches |= len(matching) > 0 and not self._kind.is_standing
+        rest = matching
+        while len(rest):
+            count = self._collector.add_rows(rest)
+            taken = rest.nearest(count)
+            rest = rest.beyond(count)
+            if len(rest) and (self._collector.is_full or self._deadline.has_passed()):
+                matching = matching.nearest(len(matching) - len(rest))
+                last_offset = taken.offsets.item(0 if self._backwards else -1)
+                break
+        self._probes.try_on(matching)
+        return last_offset
+
+    def _scan_by_time(self, collector: SortedCollector) -> int | None:
+        """Like ``_scan_by_offset``, but collect only the hits that sort first."""
+        count = max(1, self._request.hits_max)
+        first = FirstHits(collector, self._filter, count, backwards=self._backwards)
+        border = None
+        for step in self._source.steps(self._selection()):
+            rows = self._open(step)
+            if rows is not None and not first.add(rows):
+                if not first.has_hits:
+                    return self._scan_by_offset()
+                border = step.offsets.stop if self._backwards else step.offsets.start
+                break
+            border = self._far_border(step)
+            self._has_first_hits = first.has_hits and self._should_pause(step)
+            if first.is_full or self._is_late() or self._has_enough(first, border):
+                break
+        else:
+            border = None
+        for rows in first.selected_rows():
+            self._response.has_matches = True
+            self._probes.try_on(rows)
+        omitted = first.finish()
+        if omitted is None:
+            return border
+        if not collector.has_hits:  # They were too large, so the next scan would select them again.
+            return self._scan_by_offset()
+        self._response.omitted.CopyFrom(omitted)
+        return border
+
+    def _has_enough(self, first: FirstHits, border: int) -> bool:
+        """True unless the hits are too few, or the rest of the chunk has some that sort earlier."""
+        if first.last_ms is None:
+            return self._has_first_hits
+        bound_ms = self._rest(border).bound_ms(self._is_late)
+        if bound_ms is None:
+            return True
+        return bound_ms <= first.last_ms if self._backwards else bound_ms >= first.last_ms
+
+    def _open(self, step: SourceStep) -> SelectedRows | None:
+        """Return the rows of a step that are in the chunk and the time range, if there are any."""
+        for batch in step.undecodable:
+            own = overlap(range(batch.base_offset, batch.next_offset), step.offsets)
+            if overlap(own, self._offsets) and batch.max_sort_ms >= self._times_ms.start:
+                report_undecodable(self._response, batch.base_offset, batch.reason)
+        if step.block is None:
+            return None
+        self._deadline.begin(step.block.row_count)
+        rows = step.rows_in(self._offsets, self._times_ms)
+        return SelectedRows(step.block, rows, self._context) if len(rows) else None
+
+    def _should_pause(self, step: SourceStep) -> bool:
+        """True if the merge should see any hits before the next block is read. A search of many
+        partitions would otherwise collect all the hits that it needs in each of them."""
+        return self._request.needs_few_hits and step.size_bytes >= _LARGE_BLOCK_BYTES
+
+    def _far_border(self, step: SourceStep) -> int:
+        return step.offsets.start if self._backwards else step.offsets.stop
+
+    def _rest(self, border: int) -> ChunkRest:
+        return ChunkRest(self._source, self._offsets, border, backwards=self._backwards)
+
+    def _write_rest(self, border: int) -> None:
+        rest = self._rest(border)
+        is_late = self._is_late if isinstance(self._collector, SortedCollector) else None
+        if self._kind.is_standing:  # The bound shows which windows are complete.
+            pieces = rest.whole()
+            is_late = _is_never_late
+        elif self._has_first_hits:
+            pieces = rest.near_pieces()
+        else:
+            pieces = rest.even_pieces()
+        self._response.remaining.extend(rest.span(piece, is_late) for piece in pieces)
+
+    def _report_deep_line(self) -> None:
+        offset = self._context.too_deep_offset
+        if offset is not None and not self._kind.is_for_erasure:
+            self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+            self._response.message = (
+                f"the line at offset {offset} was searched as plain text, because it is nested "
+                f"more than {DEPTH_MAX:,} levels deep"
+            )
 
     def _tighten_bounds(self) -> None:
         """Report if the rest of the chunk has no finer times in the millisecond of the hits. The
         newest lines of a file with a single timestamp would otherwise need all lines as hits."""
         response = self._response
-        after = self._request.after
         times_ms = response.hit_times_ms
-        if len(times_ms) < _TIED_HITS_MIN or times_ms[0] != times_ms[-1] or response.hits[0].nanos:
+        if not self._backwards or len(times_ms) < _TIED_HITS_MIN:
             return
         time_ms = times_ms[0]
         tied = [rest for rest in response.remaining if rest.bound_ms == time_ms]
-        if not tied:
+        if not tied or times_ms[-1] != time_ms or response.hits[0].nanos:
             return
         # Lines with a finer time no longer matter once the search has passed them.
-        if not (
-            self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
+        after = self._request.after
+        is_passed = self._request.HasField("after") and after.timestamp_ms == time_ms
+        if (is_passed and not after.nanos) or not self._may_have_nanos(
+            range(tied[0].start_offset, tied[-1].end_offset), time_ms
         ):
-            offsets = range(tied[0].start_offset, tied[-1].end_offset)
-            may_have_nanos = ScanFilter(f'{digits_of(time_ms)} OR "{STREAM_HEADER}"')
-            selection = Selection(
-                offsets,
-                range(time_ms, time_ms + 1),
-                may_have_nanos,
-                backwards=True,
-                needs_nanos=True,
-            )
-            try:
-                for sort_ms, _, _, _, fields in candidates_in(self._source.blocks(selection)):
-                    _, _, _, value, headers = fields
-                    if self._is_late() or (
-                        sort_ms == time_ms and record_nanos(value, headers, time_ms)
-                    ):
-                        return
-            except ValueError:  # The scan of this batch will report the error.
-                return
-        for rest in tied:
-            rest.bound_has_no_nanos = True
+            for rest in tied:
+                rest.bound_has_no_nanos = True
 
-    def _scan_block(self, block: Block) -> int | None:
-        """Scan a block. If the scan must stop within it, return the offset at which the scanned
-        part borders on the rest."""
-        collector = self._collector
-        term = collector.term
-        probes = self._probes
-        topic = self._topic
-        needs_lines = term is not None or collector.needs_lines
-        since_ms = self._times_ms.start
-        until_ms = self._times_ms.stop
-        excludes = self._prefilter.excludes
-        examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
-        trusts_columns = block.is_decided and not collector.returns_hits
-        if type(collector).add_rows is not LineCollector.add_rows:
-            return self._add_as_rows(block)
-        if trusts_columns and not probes.pending and isinstance(collector, BulkCollector):
-            return self._add_in_bulk(block, collector)
-        for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
-            if not since_ms <= sort_ms < until_ms:
-                continue
-            if trusts_columns and term is not None and not probes.pending:
-                term = None
-                needs_lines = collector.needs_lines
-            line = ParsedLine(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
-            if line is not None and line.is_too_deep and self._reports_deep_lines:
-                self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
-                self._response.message = (
-                    f"the line at offset {offset} was searched as plain text, because it is nested "
-                    f"more than {DEPTH_MAX:,} levels deep"
-                )
-            if term is None or (line is not None and term.matches(line)):
-                collector.add(sort_ms, time_ms, offset, epoch, fields, line)
-                self._has_matches = True
-                if probes.pending and line is not None:
-                    probes.try_on(line)
-            if collector.is_full or (examined >= examined_min and self._is_late()):
-                return offset if self._backwards else offset + 1
-        return None
+    def _may_have_nanos(self, offsets: range, time_ms: int) -> bool:
+        times_ms = range(time_ms, time_ms + 1)
+        for step in self._source.steps(Selection(offsets, times_ms, ScanFilter(), backwards=True)):
+            if step.undecodable or self._is_late():
+                return True
+            if step.block is not None:
+                rows = step.rows_in(offsets, times_ms)
+                if len(rows) and SelectedRows(step.block, rows, self._context).record_nanos.any():
+                    return True
+        return False
 
-    def _add_as_rows(self, block: Block) -> int | None:
-        """Like ``_scan_block``, for a collector that takes columns."""
-        from millstream_server.search.scan.candidate_block import CandidateBlock
-        from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 
-        collector = self._collector
-        term = collector.term
-        context = ScanContext(
-            self._topic, self._request.partition, backwards=self._backwards, is_late=self._is_late
-        )
-        hits = []
-        for candidate in block.candidates:
-            sort_ms, _, _, _, fields = candidate
-            line = ParsedLine(self._topic, *fields[2:])
-            if sort_ms in self._times_ms and (term is None or term.matches(line)):
-                hits.append(candidate)
-                self._probes.try_on(line)
-        if not hits:
-            return None
-        self._has_matches = True
-        columns = CandidateBlock(hits[::-1] if self._backwards else hits)
-        count = collector.add_rows(SelectedRows(columns, columns.all_rows(), context))
-        if count == len(hits):
-            return None
-        _, _, offset, _, _ = hits[count - 1]
-        return offset if self._backwards else offset + 1
-
-    def _add_in_bulk(self, block: Block, collector: BulkCollector) -> int | None:
-        """Like ``_scan_block``, for a block whose candidates are all hits."""
-        while hits := list(islice(block.candidates, _BULK_LINES)):
-            collector.add_all(hits)
-            self._has_matches = True
-            if collector.is_full or self._is_late():
-                _, _, offset, _, _ = hits[-1]
-                return offset if self._backwards else offset + 1
-        return None
-
-    def _count_others(self, block: Block, stop: int | None) -> None:
-        if block.count_others is not None and self._counts is not None:
-            scanned = self._offsets
-            if stop is not None:
-                scanned = (
-                    range(stop, scanned.stop) if self._backwards else range(scanned.start, stop)
-                )
-            self._counts.add_groups(block.count_others(scanned))
-
-    def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
-        """Yield the part of the chunk that is beyond the offset ``stop``, which lies in or next to
-        the block ``index``."""
-        request = self._request
-        source = self._source
-        if self._backwards:
-            start = request.start_offset
-            end = stop
-            indexes = range(index + 1)
-        else:
-            start = stop
-            end = request.end_offset
-            indexes = range(index, source.block_count)
-        if start >= end:
-            return
-        current = source.offsets(range(index, index + 1))
-        if current.stop <= start or end <= current.start:
-            indexes = indexes[:-1] if self._backwards else indexes[1:]
-        scanned = max(1, request.end_offset - request.start_offset - (end - start))
-        count = min(len(indexes), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
-        borders = [len(indexes) * part // count for part in range(count + 1)]
-        if self._has_first_hits(index):
-            # The search scans several pieces at once, and probably needs only the nearest blocks.
-            step = max(1, source.block_count - len(indexes))
-            near = [*range(0, len(indexes), step)[:_REST_PIECES], len(indexes)]
-            borders = [len(indexes) - border for border in near[::-1]] if self._backwards else near
-        for low, high in pairwise(borders):
-            piece = indexes[low:high]
-            covered = source.offsets(piece)
-            offsets = range(max(start, covered.start), min(end, covered.stop))
-            if not offsets:
-                continue
-            bound_ms = None
-            if self._collector.returns_hits:
-                bound_ms = source.bound_ms(
-                    piece, offsets, backwards=self._backwards, is_late=self._is_late
-                )
-            yield pb.RemainingSpan(
-                start_offset=offsets.start,
-                end_offset=offsets.stop,
-                size_bytes=source.size_bytes(piece),
-                bound_ms=bound_ms,
-            )
+def _is_never_late() -> bool:
+    return False

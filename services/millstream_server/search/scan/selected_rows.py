@@ -5,25 +5,33 @@ For example, a count by ``path`` receives the rows that match ``status>=500``, a
 is extracted from these rows only. A cell that is still irregular needs ``line``.
 """
 
+import re
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
+from itertools import compress
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import Strings, listed
+from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.columns.origins import label_fields
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
-from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
+from millstream_server.logs.line.fine_time import finer_digits, nanos_of
+from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, pushed_nanos
+from millstream_server.sealing.columns.nanos import line_nanos
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: Up to this many lines are parsed faster one by one, because the bulk parser has a fixed cost.
 HANDFUL = 48
+_UNPUSHED = -1
+# The filter, the collector and the standing queries of a scan share the lines that they parse.
+_SHARED_LINES_MAX = 2048
+_SHARED_LINE_BYTES_MAX = 2048
 
 
 class ScanContext:
@@ -38,6 +46,14 @@ class ScanContext:
         self.is_late = is_late
         #: The offset of a parsed line that is nested too deeply, if there was one.
         self.too_deep_offset: int | None = None
+        #: Recently parsed lines by their offsets.
+        self.lines: dict[int, ParsedLine] = {}
+
+    def for_side_work(self, is_late: Callable[[], bool]) -> "ScanContext":
+        """Return a context that shares the parsed lines, but has its own limit and findings."""
+        context = ScanContext(self.topic, self.partition, backwards=self.backwards, is_late=is_late)
+        context.lines = self.lines
+        return context
 
 
 class SelectedRows:
@@ -57,6 +73,10 @@ class SelectedRows:
         """Return some of the rows. Indexes must be ascending."""
         return SelectedRows(self.block, self.rows[indexes], self.context)
 
+    def within(self, context: ScanContext) -> "SelectedRows":
+        """Return the same rows with another context."""
+        return SelectedRows(self.block, self.rows, context)
+
     def nearest(self, count: int) -> "SelectedRows":
         """Return at most this many rows: the first ones in the direction of the scan."""
         if count >= len(self):
@@ -67,6 +87,11 @@ class SelectedRows:
         """Return the rows that ``nearest`` leaves out."""
         rest = max(0, len(self) - count)
         return self.take(slice(rest) if self.context.backwards else slice(count, None))
+
+    def is_nearest(self, count: int) -> Mask:
+        """Return which rows ``nearest`` selects."""
+        indexes = np.arange(len(self))
+        return indexes >= len(self) - count if self.context.backwards else indexes < count
 
     def one_by_one(self, wanted: "Mask | None" = None) -> Iterator[int]:
         """Yield the indexes of all or some rows, in the direction of the scan."""
@@ -110,7 +135,8 @@ class SelectedRows:
     @cached_property
     def is_pushed(self) -> Mask:
         """The rows that were pushed with labels."""
-        return self.table([PUSHED_FIELD]).test(PUSHED_FIELD, lambda cell: cell.exists).certain
+        table = self.stored_table([PUSHED_FIELD])
+        return table.test(PUSHED_FIELD, lambda cell: cell.exists).certain
 
     @cached_property
     def record_nanos(self) -> Integers:
@@ -118,15 +144,16 @@ class SelectedRows:
         stored = self.block.stored_nanos()
         if stored is not None:
             return self._own(stored)
-        nanos = np.zeros(len(self), np.int32)
-        unpushed = self.take(~self.is_pushed)
-        if len(unpushed) > HANDFUL:
-            nanos[~self.is_pushed] = line_nanos(unpushed.lines, unpushed.sort_ms)
-        elif len(unpushed):
-            values = listed(unpushed.lines.raw.values, None)
-            timed = zip(values, unpushed.sort_ms.tolist(), strict=True)
-            nanos[~self.is_pushed] = [record_nanos(value, (), time_ms) for value, time_ms in timed]
-        return with_pushed_nanos(nanos, self.headers)
+        headers = self.headers
+        used, examples = group_rows(len(self), [headers.codes])
+        sets = map(headers.distinct.__getitem__, headers.codes[examples].tolist())
+        of_sets = [_UNPUSHED if nanos is None else nanos for nanos in map(pushed_nanos, sets)]
+        pushed = np.array(of_sets, np.int64).take(used)
+        nanos = pushed + headers.nanos
+        is_unpushed = pushed == _UNPUSHED
+        if is_unpushed.any():
+            nanos[is_unpushed] = self.take(is_unpushed)._line_nanos()
+        return nanos
 
     @cached_property
     def loki_nanos(self) -> Integers:
@@ -145,47 +172,64 @@ class SelectedRows:
         table = self.stored_table(names, as_numbers)
         is_missing = np.zeros(len(self), bool)
         missing_names = []
-        for name in dict.fromkeys([*label_fields(names), *filter(has_cells, names)]):
+        for name in extractable(names):
             is_irregular = table.cells(name).irregular()
             if is_irregular.any():
                 is_missing |= is_irregular
                 missing_names.append(name)
         missing = np.flatnonzero(is_missing)
-        if len(missing) <= HANDFUL and PUSHED_FIELD not in missing_names:
+        if len(missing) <= HANDFUL:
             return table
         extracted = self.block.extracted_fields(self.rows[missing], missing_names)
         columns = dict(table.columns)
         for name in missing_names:
-            columns[name] = filled(table.cells(name), missing, extracted.cells(name))
+            columns[name] = _filled(table.cells(name), missing, extracted.cells(name))
         return table._replace(columns=columns)
 
     def record(self, index: int) -> Fields:
         """Return the key, the value and the headers of one row. Its deltas are zero."""
-        row = self.rows.item(index)
-        key = item_of(self.block.keys, row)
-        value = item_of(self.block.value_strings, row)
-        return 0, 0, key, value, self.block.headers.at(row)
+        return self.block.record(self.rows.item(index))
 
     def line(self, index: int) -> ParsedLine:
         """Return one row for the line parser, with its topic and key."""
-        _, _, key, value, headers = self.record(index)
-        line = ParsedLine(self.context.topic, key, value, headers)
+        lines = self.context.lines
+        offset = self.offsets.item(index)
+        line = lines.get(offset)
+        if line is None:
+            _, _, key, value, headers = self.record(index)
+            line = ParsedLine(self.context.topic, key, value, headers)
+            if len(lines) >= _SHARED_LINES_MAX:
+                lines.clear()
+            if len(value or b"") <= _SHARED_LINE_BYTES_MAX:
+                lines[offset] = line
         if line.is_too_deep:
-            self.context.too_deep_offset = self.offsets.item(index)
+            self.context.too_deep_offset = offset
         return line
+
+    def _line_nanos(self) -> Integers:
+        """Return ``nanos_of`` for each row. Only a line with further digits needs parsing."""
+        values = listed(taken(self.block.values, self.rows), b"")
+        patterns = map(finer_digits, (self.sort_ms % 1000).tolist())
+        has_digits = mask_of(map(re.Pattern.search, patterns, values))
+        finer = self.take(has_digits)
+        nanos = np.zeros(len(self), np.int64)
+        if len(finer) > HANDFUL:
+            nanos[has_digits] = line_nanos(finer.lines, finer.sort_ms)
+        else:
+            finer_values = compress(values, has_digits.tolist())
+            nanos[has_digits] = list(map(nanos_of, finer_values, finer.sort_ms.tolist()))
+        return nanos
 
     def _own(self, column: Integers) -> Integers:
         return column if len(self.rows) == len(column) else column[self.rows]
 
 
-def item_of(strings: Strings | None, row: int) -> bytes | None:
-    """Return one item of a column, which may be absent."""
-    if strings is None or (strings.is_null is not None and strings.is_null[row]):
-        return None
-    return strings.data[strings.bounds.item(row) : strings.bounds.item(row + 1)].tobytes()
+def extractable(names: Collection[str]) -> list[str]:
+    """Return the labels and fields whose cells the bulk parser can extract."""
+    return list(dict.fromkeys([*label_fields(names), *filter(has_cells, names)]))
 
 
-def filled(cells: Cells, rows: Integers, found: Cells) -> Cells:
+def _filled(cells: Cells, rows: Integers, found: Cells) -> Cells:
     """Replace the irregular cells among some rows with those that were found for these rows."""
     is_replaced = cells.irregular()[rows]
     if len(rows) == len(cells.codes) and is_replaced.all():

@@ -7,8 +7,6 @@ from contextlib import closing
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.search.scan.batches.source import BatchSource
-from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.search.workers import Workers
 
@@ -32,9 +30,12 @@ class SimSearchWorkers(Workers):
             return pb.ScanResult(unreadable=str(error))
 
     def _scan(self, task: pb.ScanTask) -> pb.ScanResult:
-        if not task.HasField("segment"):  # Most schedules need not import pyarrow.
-            from millstream_server.search.scan.sealed.scanner import SealedScanner
+        # Most schedules need not import pyarrow.
+        from millstream_server.search.scan.batches.source import BatchSource
+        from millstream_server.search.scan.scan import scan
+        from millstream_server.search.scan.sealed.scanner import SealedScanner
 
+        if not task.HasField("segment"):
             return SealedScanner(self._files).scan(task, lambda: False)
         segment = task.segment
         if not (data := segment.frames):

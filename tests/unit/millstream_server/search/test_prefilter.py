@@ -8,11 +8,16 @@ from random import Random
 
 import pytest
 
+from millstream.record import parse_header
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
+from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.search.language.parser import parse_query
+from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.scan.literal_rows import rows_with_literals
 from millstream_server.search.scan.prefilter import absent_literals, escapes, excerpts, literals
 from millstream_server.search.scan.prefilter.literals import Prefilter
 from millstream_server.search.scan.scan import scan
@@ -46,9 +51,14 @@ def compiled(text):
 
 @lru_cache(maxsize=1024)
 def whole(text):
-    """The first set is repeated, because ``excludes`` does not check it."""
-    required = compiled(text)[0].required()
-    return Prefilter([*required[:1], *required])
+    return Prefilter(compiled(text)[0].required())
+
+
+def passes_as_row(prefilter, key, value, headers):
+    batch = stored_batches.stored_batch([(0, NOW_MS, key, value, list(headers))])
+    columns = BatchColumns([decode_batch(batch, parse_header(batch))], log_append_time=False)
+    block = BatchBlock(columns, BlockMemory())
+    return len(rows_with_literals(prefilter, block, block.all_rows())) == 1
 
 
 @pytest.mark.full
@@ -70,7 +80,7 @@ def test_every_set_of_literals_finds_a_line_that_matches(row, monkeypatch):
             if query.matches(line):
                 hits += 1
                 assert all(each.positions_in(value) != [] for each in prefilters), (text, value)
-                assert not whole(text).excludes((0, 0, None, value, ())), (text, value)
+                assert passes_as_row(whole(text), None, value, ()), (text, value)
     assert hits > 300
 
 
@@ -167,7 +177,7 @@ def test_a_colour_code_is_found_after_numbers_that_contain_its_first_byte(gap):
 )
 def test_a_candidate_needs_the_other_literals_too(query, key, value, headers, is_excluded):
     prefilter = Prefilter(parse_query(query).required())
-    assert prefilter.excludes((0, 0, key, value, headers)) == is_excluded
+    assert passes_as_row(prefilter, key, value, headers) != is_excluded
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,9 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.language.terms import Term
-from millstream_server.search.results.standing.old_lines import OldLines
-from millstream_server.search.results.standing.query_count import QueryCount
-from millstream_server.search.scan.collectors import ColumnCollector
-from millstream_server.search.scan.column_block import ColumnBlock
-from millstream_server.search.scan.probes import Probes
+from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
+from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.search.scan.selected_rows import SelectedRows, extractable
 from millstream_server.search.scan.source import UnreadableError
 
 # After this much CPU time for one block, or with a result of this size, the remaining queries are
@@ -21,10 +19,11 @@ _RESPONSE_BYTES = 1 << 20
 _INDEXED_QUERIES_MAX = 16
 
 
-class StandingCollector(ColumnCollector):
+class StandingCollector(LineCollector):
     """Each query fails or stops on its own. The scan stops when no query is left."""
 
     def __init__(self, request: pb.SearchSpanRequest, term: Term | None) -> None:
+        super().__init__(None)
         self._results = StandingResults()
         # The queries that have counted all blocks so far.
         self._counts: list[QueryCount] = []
@@ -34,11 +33,18 @@ class StandingCollector(ColumnCollector):
                 self._counts.append(QueryCount(asked, request.topic, result))
             except ValueError as error:  # The broker that accepted it may have another version.
                 result.loss = f"the leader cannot parse the query: {error}"
-        self.field_names = sorted({name for count in self._counts for name in count.field_names})
+        self._field_names = sorted({name for count in self._counts for name in count.field_names})
 
-    def add_columns(self, block: ColumnBlock, end_offset: int, probes: Probes) -> None:
-        """Count a block for each query, while there is time and space in the response."""
-        old_lines = OldLines(block)
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Count the rows for each query, while there is time and space in the response."""
+        block = rows.block
+        # One read or one pass of the bulk parser serves the fields of all queries.
+        if block.is_sealed:
+            block.stored_fields(self._field_names)
+        else:
+            block.extracted_fields(block.all_rows(), extractable(self._field_names))
+        shared = SharedWork(block.row_count)
+        end_offset = rows.offsets.item(-1) + 1
         size_bytes = self._results.ByteSize()
         deadline_s = time.process_time() + _STEP_S
         is_late = False
@@ -51,7 +57,7 @@ class StandingCollector(ColumnCollector):
             size_bytes -= result.ByteSize()
             try:
                 if len(self._counts) > _INDEXED_QUERIES_MAX or block.may_match(count.filter):
-                    count.add(block, old_lines, probes)
+                    count.add(rows, shared)
             except (OSError, UnreadableError, NotCachedError):
                 raise
             except Exception as error:  # noqa: BLE001 (one query must not stop all other alerts)
@@ -62,6 +68,7 @@ class StandingCollector(ColumnCollector):
                 unfinished.append(count)
         self._counts = unfinished
         self.is_full = not unfinished
+        return len(rows)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result of each query into a response."""

@@ -5,13 +5,16 @@ In case of doubt a line is recent, because a wrong guess would hide it from aler
 
 from datetime import UTC, datetime, timedelta, timezone
 from functools import lru_cache
+from operator import contains
 
 import numpy as np
 
+from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.lists import mask_of
 from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.line.line_time import line_time_ns
-from millstream_server.search.scan.column_block import ColumnBlock
+from millstream_server.search.scan.selected_rows import SelectedRows
 
 AGE_MINUTES_MAX = 5
 _MINUTE_MS = 60_000
@@ -23,25 +26,28 @@ _LAST_ZONE = timezone(timedelta(hours=-12))
 class OldLines:
     """Examines each line of a block at most once, for all queries."""
 
-    def __init__(self, block: ColumnBlock) -> None:
-        self._block = block
-        self._is_examined = np.zeros(len(block.offsets), bool)
-        self._is_old = np.zeros(len(block.offsets), bool)
+    def __init__(self, row_count: int) -> None:
+        self._is_examined = np.zeros(row_count, bool)
+        self._is_old = np.zeros(row_count, bool)
 
-    def among(self, wanted: Mask) -> Mask:
-        """Return the wanted rows whose lines are much older than their records."""
-        rows = (wanted & ~self._is_examined).nonzero()[0]
-        if len(rows):
-            times_ms = self._block.sort_ms[rows].tolist()
-            self._is_old[rows] = list(map(is_old, self._block.values(rows), times_ms))
-            self._is_examined |= wanted
-        return wanted & self._is_old
+    def among(self, rows: SelectedRows) -> Mask:
+        """Return the rows whose lines are much older than their records."""
+        new = rows.take(~self._is_examined[rows.rows])
+        if len(new):
+            values = listed(taken(new.block.values, new.rows), b"")
+            times_ms = new.sort_ms.tolist()
+            # Most lines spell the minute of their record, which is faster to find than their time.
+            minutes = map(_spelled, (new.sort_ms // _MINUTE_MS).tolist())
+            is_doubtful = ~mask_of(map(contains, values, minutes))
+            for index in np.flatnonzero(is_doubtful).tolist():
+                self._is_old[new.rows[index]] = is_old(values[index], times_ms[index])
+            self._is_examined[new.rows] = True
+        return self._is_old[rows.rows]
 
 
 def is_old(value: bytes | None, timestamp_ms: int) -> bool:
     """True if a line states a time that is clearly before its record's timestamp."""
-    # Most lines spell the minute of their record, which is much faster to find than their time.
-    if not value or value.find(_spelled(timestamp_ms // _MINUTE_MS)) >= 0:
+    if not value or _spelled(timestamp_ms // _MINUTE_MS) in value:
         return False
     text = value.decode("utf-8", "replace")
     limit_ms = timestamp_ms - AGE_MINUTES_MAX * _MINUTE_MS

@@ -1,6 +1,6 @@
 """Counts blocks of columns for one standing query, with the counter of a search.
 
-The columns decide and group most rows, and only the other rows need their lines. In addition to a
+The scan's filter selects the rows, and their cells group most of them. In addition to a
 count, an alert needs the time of each group's first line and the offsets of its newest lines.
 
 Lines are examined from the last to the first. A query that runs out of time or finds too many
@@ -19,25 +19,32 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import standing_scan_pb2 as pb
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.columns.signatures.line_signatures import signatures_of
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import LineField, ParsedLine
+from millstream_server.logs.line.streams import label_field
+from millstream_server.logs.patterns.signatures import Signature, signature_of
+from millstream_server.search.results.portions import stored_cells
 from millstream_server.search.results.standing.old_lines import AGE_MINUTES_MAX, OldLines
-from millstream_server.search.scan.column_block import ColumnBlock
+from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.columns import GroupedRows
 from millstream_server.search.scan.counting.counter import Group, GroupCounter, LineLimits
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.search.scan.probes import Probes
+from millstream_server.search.scan.record_block import fields_named_by
+from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.standing.windows.grid import Tier, bucket_of
 from millstream_server.search.standing.windows.model import SAMPLES_MAX
 from millstream_server.search.statistics.partial import plan_for
-from millstream_server.storage.batches.kafka_records import Fields
 
 # The CPU time after which a query counts as slow.
 _BUDGET_S = 0.03
 _BUDGET_PER_ROW_S = 15e-6
 # The tallies of some rows must fit into a response, however long their labels are.
 _LABELS_MAX = 4000
+# The columns for the level and the text of a signature. The values of labels are not abbreviated.
+_SIGNATURE_NAMES = [label_field(name, or_metadata=True) for name in ("@level", "@text")]
 
 # Every scan has all queries, so the small cache of searches would never have a hit.
 _compiled = lru_cache(maxsize=2048)(compiled)
@@ -48,6 +55,20 @@ _field = lru_cache(maxsize=2048)(LineField)
 _Places = defaultdict[Group, list[tuple[int, int]]]
 
 
+class SharedWork:
+    """What one query finds out about the rows of a block, and the others reuse."""
+
+    def __init__(self, row_count: int) -> None:
+        self.old_lines = OldLines(row_count)
+        self._signatures: dict[int, Signature] = {}
+
+    def signature(self, offset: int, line: ParsedLine) -> Signature:
+        """Return the signature of the line at an offset."""
+        if offset not in self._signatures:
+            self._signatures[offset] = signature_of(line)
+        return self._signatures[offset]
+
+
 class QueryCount:
     """One query of a scan, which writes to its ``result``."""
 
@@ -56,7 +77,8 @@ class QueryCount:
         self.result = result
         self.filter = ScanFilter(asked.query)
         self._topic = topic
-        self._term, self._prefilter = _compiled(self.filter)
+        term, prefilter = _compiled(self.filter)
+        self._row_filter = RowFilter(term, prefilter)
         self._fields = [_field(name) for name in asked.fields]
         self._by_signature = asked.by_signature
         self._statistics = [asked.statistic] if asked.statistic else []
@@ -64,110 +86,107 @@ class QueryCount:
         self._tiers = [Tier(tier.start_ms, tier.width_ms) for tier in asked.tiers]
         self._tallies_max = _LABELS_MAX // max(1, len(self._fields) + 3 * asked.by_signature)
         self._counted_names = [*asked.fields, *self._plan.fields]
-        conditions = self._term.conditions() if self._term else ()
+        self._grouped_names = [*asked.fields, *(_SIGNATURE_NAMES if asked.by_signature else ())]
         #: The fields whose columns save the parsing of lines.
-        self.field_names = [*self._counted_names, *(each.field.name for each in conditions)]
-        self._deadlines_s = 0.0, 0.0
+        self.field_names = [*self._counted_names, *fields_named_by(term)]
+        self._budget_s = _BUDGET_S
+        # The limits of the wall clock and of the CPU time, once a line has been parsed.
+        self._deadlines_s: tuple[float, float] | None = None
 
-    def add(self, rows: ColumnBlock, old_lines: OldLines, probes: Probes) -> None:
+    def add(self, rows: SelectedRows, shared: SharedWork) -> None:
         """Count the rows of a block, or the last of them."""
-        hits = rows.wanted & (rows.sort_ms >= self._tiers[0].start_ms)
-        if self._term is not None:
-            certain, possible = self._term.decide(rows)
-            doubtful = hits & possible & ~certain
-            hits &= certain
-            if doubtful.any():
-                self._match_lines(rows, doubtful, hits, probes)
-        if not hits.any():
-            return
-        old = old_lines.among(hits)
-        if old.any():
-            hits &= ~old
+        self._budget_s = _BUDGET_S + _BUDGET_PER_ROW_S * len(rows)
+        self._deadlines_s = None
+        context = rows.context.for_side_work(self._is_late)
+        rows = rows.take(rows.sort_ms >= self._tiers[0].start_ms).within(context)
+        hits, last_offset = self._row_filter.matches(rows)
+        if last_offset is not None:
+            self._stop_at(last_offset)
+        is_old = shared.old_lines.among(hits)
+        if is_old.any():
+            hits = hits.take(~is_old)
             self._warn(
                 f"Some lines of {self._topic} do not count, because their own time is more than "
                 f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
                 "imported, check the clock and the time zone of their source."
             )
-        self._count(rows, hits, probes)
+        if len(hits):
+            self._count(hits, shared)
+        if context.too_deep_offset is not None:
+            self._warn(
+                f"Some lines of {self._topic} were searched as plain text, because they are nested "
+                f"more than {DEPTH_MAX:,} levels deep."
+            )
 
-    def _count(self, rows: ColumnBlock, hits: Mask, probes: Probes) -> None:
+    def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
-        irregular = np.full(len(hits), self._by_signature)
+        table = hits.table(self._counted_names)
+        has_signatures = self._by_signature and len(hits) > selected_rows.HANDFUL
+        if has_signatures:
+            table = _with_signatures(table, hits)
+        is_irregular = np.full(len(hits), self._by_signature and not has_signatures)
         for name in self._counted_names:
-            irregular |= rows.irregular(name)
-        regular = (hits & ~irregular).nonzero()[0]
+            is_irregular |= table.cells(name).irregular()
+        regular = np.flatnonzero(~is_irregular)
         limit = self._tallies_max
+        # The index of the first hit that is counted.
+        first = 0
         if (
             len(regular) > limit
-            and sum(each.group_count for each in self._grouped(rows, regular)) > limit
+            and sum(each.group_count for each in self._grouped(hits, table, regular)) > limit
         ):
-            self._stop_at(rows, regular[-limit], hits)
+            first = regular.item(-limit)
+            is_irregular[:first] = False
         counter = GroupCounter(self._fields, self._plan, LineLimits(limit))
         places: _Places = defaultdict(list)
-        if (hits & irregular).any():
-            self._count_lines(rows, hits & irregular, hits, probes, counter, places)
-        for grouped in self._grouped(rows, regular[hits[regular]]):
+        first = max(first, self._count_lines(hits, is_irregular, shared, counter, places))
+        if first:
+            self._stop_at(hits.offsets.item(first))
+        for grouped in self._grouped(hits, table, regular[regular >= first]):
             counter.add_groups(grouped.counted())
-            _add_places(rows, grouped, places)
+            _add_places(hits, grouped, places)
         self._write(counter, places)
-
-    def _match_lines(self, rows: ColumnBlock, doubtful: Mask, hits: Mask, probes: Probes) -> None:
-        """Add the doubtful rows that match to the hits."""
-        assert self._term is not None
-        matches = self._term.matches
-        is_first = True
-        for examined, (row, fields) in enumerate(rows.candidates(doubtful, self._prefilter)):
-            line = self._line(rows, row, fields)
-            if matches(line):
-                hits[row] = True
-                if is_first:
-                    is_first = False
-                    probes.try_on(line)
-            if self._is_late(examined, rows):
-                self._stop_at(rows, row, hits)
-                return
 
     def _count_lines(
         self,
-        rows: ColumnBlock,
+        hits: SelectedRows,
         wanted: Mask,
-        hits: Mask,
-        probes: Probes,
+        shared: SharedWork,
         counter: GroupCounter,
         places: _Places,
-    ) -> None:
-        """Count the wanted rows by their lines."""
-        for examined, (row, fields) in enumerate(rows.candidates(wanted, None)):
-            line = self._line(rows, row, fields)
-            if not examined:
-                probes.try_on(line)
+    ) -> int:
+        """Count the wanted hits by their lines. Returns the index at which that stopped, or 0."""
+        self._deadlines_s = None
+        for index in hits.one_by_one(wanted):
+            line = hits.line(index)
+            time_ms = hits.sort_ms.item(index)
+            offset = hits.offsets.item(index)
             last_labels: tuple[str, ...] = ()
             if self._by_signature:
-                signature = rows.signature(row, line)
+                signature = shared.signature(offset, line)
                 last_labels = signature.level, signature.text
-            time_ms = rows.sort_ms.item(row)
-            offset = rows.offsets.item(row)
-            for group in counter.add_line(
-                bucket_of(time_ms, self._tiers), offset, line, last_labels
-            ):
+            bucket_ms = bucket_of(time_ms, self._tiers)
+            for group in counter.add_line(bucket_ms, offset, line, last_labels):
                 places[group].append((time_ms, offset))
-            if self._is_late(examined, rows) or len(places) >= self._tallies_max:
-                self._stop_at(rows, row, hits)
-                return
+            if self._is_late() or len(places) >= self._tallies_max:
+                return index
+        return 0
 
-    def _grouped(self, rows: ColumnBlock, regular: Integers) -> Iterator[GroupedRows]:
-        """Group some rows by their columns. Each tier is a count with its own interval."""
+    def _grouped(
+        self, hits: SelectedRows, table: FieldTable, regular: Integers
+    ) -> Iterator[GroupedRows]:
+        """Group some hits by their cells. Each tier is a count with its own interval."""
         for tier in reversed(self._tiers):
             if not len(regular):
                 return
-            is_in_tier = rows.sort_ms[regular] >= tier.start_ms
+            is_in_tier = hits.sort_ms[regular] >= tier.start_ms
             if is_in_tier.any():
                 counting = SearchCounting(
-                    fields=[field.name for field in self._fields],
+                    fields=self._grouped_names,
                     statistics=self._statistics,
                     interval_ms=tier.width_ms,
                 )
-                yield GroupedRows(rows.table, regular[is_in_tier], rows.sort_ms, counting)
+                yield GroupedRows(table, regular[is_in_tier], hits.sort_ms, counting)
                 regular = regular[~is_in_tier]
 
     def _write(self, counter: GroupCounter, places: _Places) -> None:
@@ -186,28 +205,18 @@ class QueryCount:
                 partial=b"" if partial is None else partial.encode(),
             )
 
-    def _line(self, rows: ColumnBlock, row: int, fields: Fields) -> ParsedLine:
-        line = rows.line(row, fields)
-        if line.is_too_deep:
-            self._warn(
-                f"Some lines of {self._topic} were searched as plain text, because they are nested "
-                f"more than {DEPTH_MAX:,} levels deep."
-            )
-        return line
-
-    def _is_late(self, examined: int, rows: ColumnBlock) -> bool:
+    def _is_late(self) -> bool:
         """The time starts after the first line, which has paid for work that all queries share."""
-        if not examined:
-            budget_s = _BUDGET_S + _BUDGET_PER_ROW_S * len(rows.offsets)
+        if self._deadlines_s is None:
+            budget_s = self._budget_s
             self._deadlines_s = time.monotonic() + budget_s, time.process_time() + budget_s
         # The wall clock is cheaper to read, and passes the limit first.
         wall_s, cpu_s = self._deadlines_s
         return time.monotonic() > wall_s and time.process_time() > cpu_s
 
-    def _stop_at(self, rows: ColumnBlock, row: int, hits: Mask) -> None:
-        """Leave the rows before this one to another scan."""
-        hits[:row] = False
-        self.result.stop_offset = rows.offsets.item(row)
+    def _stop_at(self, offset: int) -> None:
+        """Leave the rows before an offset to another scan."""
+        self.result.stop_offset = offset
         self.result.is_slow = True
 
     def _warn(self, text: str) -> None:
@@ -215,7 +224,17 @@ class QueryCount:
             self.result.warnings.append(text)
 
 
-def _add_places(rows: ColumnBlock, grouped: GroupedRows, places: _Places) -> None:
+def _with_signatures(table: FieldTable, hits: SelectedRows) -> FieldTable:
+    found = signatures_of(hits.lines, stored_cells(hits, "level"))
+    levels = Cells.of([signature.level for signature in found.distinct])
+    texts = Cells.of([signature.text for signature in found.distinct])
+    columns = dict(table.columns)
+    for name, cells in zip(_SIGNATURE_NAMES, (levels, texts), strict=True):
+        columns[name] = Cells(cells.codes.take(found.codes), cells.distinct)
+    return table._replace(columns=columns)
+
+
+def _add_places(rows: SelectedRows, grouped: GroupedRows, places: _Places) -> None:
     """Add the first line and the newest lines of each group."""
     ordered = grouped.rows[np.lexsort((rows.sort_ms[grouped.rows], grouped.group_indexes))]
     times_ms = rows.sort_ms[ordered].tolist()

@@ -86,13 +86,20 @@ class Frames:
         """Return a batch without its frame."""
         return self.data[self.starts[index] : self.ends[index]]
 
-    def groups(self, size_bytes: int) -> list[range]:
-        """Divide the indexes into ranges whose batches have about this size."""
+    def span(self, indexes: range) -> range:
+        """Return the positions of some batches, with their frames."""
+        return range(self.ends[indexes.start - 1] if indexes.start else 0, self.ends[indexes[-1]])
+
+    def groups(self, position: int, stretch_bytes: int) -> list[range]:
+        """Divide the indexes by the stretch of the file in which each frame begins. ``position`` is
+        that of the data in the file."""
         ends = self.ends
         groups = []
         first = 0
         while first < len(ends):
-            last = bisect_left(ends, self.starts[first] + size_bytes, hi=len(ends) - 1)
+            start = ends[first - 1] if first else 0
+            stretch_end = start + stretch_bytes - (position + start) % stretch_bytes
+            last = bisect_left(ends, stretch_end, hi=len(ends) - 1)
             groups.append(range(first, last + 1))
             first = last + 1
         return groups

@@ -1,6 +1,6 @@
 """The prefilter, which finds the records that may match a query without parsing them.
 
-Parsing a line is about twenty times slower than searching its bytes. So for ``timeout user=kim``, a
+Parsing a line is many times slower than searching its bytes. So for ``timeout user=kim``, a
 scan first looks for ``timeout`` and ``kim``, and parses only the records that have both.
 The modules use these terms:
 
@@ -11,5 +11,5 @@ The modules use these terms:
 - An *escape* makes the stored bytes differ from the text that a query sees, and may therefore hide
   a literal. JSON escapes and colour codes are the usual ones, and ``escapes.py`` lists all kinds.
 - A *candidate* is a record with a literal, or with an escape that may hide one. Only candidates are
-  decoded (``candidates.py``) and parsed.
+  parsed. ``scan/literal_rows.py`` finds those of a block.
 """

@@ -90,12 +90,6 @@ def _removable_colours(literals: Iterable[bytes]) -> dict[bytes, re.Pattern[byte
     return {start: re.compile(pattern + unless) for start, pattern in _USUAL_COLOURS.items()}
 
 
-def may_have_escapes(data: Data) -> bool:
-    """False if the data has none of the bytes that escapes need."""
-    position: int = stringzilla.find_first_of(data, _ESCAPE_BYTES)
-    return position >= 0
-
-
 def escape_excerpts(data: Data) -> Excerpts | None:
     """Return excerpts that have all escapes of the data, or None if they would be large."""
     return excerpts_of(data, _ESCAPE_BYTES)

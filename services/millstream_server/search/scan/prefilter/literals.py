@@ -2,8 +2,8 @@
 
 For example, ``"Disk full" (shop OR mail)`` has two sets of required literals: {``disk full``} and
 {``shop``, ``mail``}. ``positions_in`` searches the lowered bytes of many records for the set that
-was recently rarest, and for the escapes that could hide it. ``excludes`` then checks each candidate
-for the other sets. The parser decides about the records that remain.
+was recently rarest, and for the escapes that could hide it. A scan applies all ``sets`` in turn to
+the rows of a block. The parser decides about the records that remain.
 
 The prefilter may pass a record that does not match, but never drops one that does. It searches only
 for the longest part of a text without quotes, slashes and backslashes, because that part stays the
@@ -27,13 +27,11 @@ from millstream_server.search.scan.prefilter.absent_literals import AbsentLitera
 from millstream_server.search.scan.prefilter.escapes import (
     EscapeFinder,
     escape_excerpts,
-    may_have_escapes,
     spellings_of,
 )
 from millstream_server.search.scan.prefilter.excerpts import MARGIN_BYTES
 from millstream_server.search.scan.prefilter.level_numbers import LevelNumberLiterals
 from millstream_server.search.scan.prefilter.raw_bytes import Data, lower, occurrences, zero_digits
-from millstream_server.storage.batches.kafka_records import Fields
 
 #: An ASCII letter with this bit is in lower case.
 CASE_BIT = 0x20
@@ -48,7 +46,7 @@ _SETS_MAX = 4
 _CALLS_PER_CHOICE = 16
 # Data that is not mostly plain text is usually followed by more, so this many calls do not check.
 _CALLS_WITHOUT_EXCERPTS = 3
-# If literals are closer together than this, decoding all records is cheaper than locating them.
+# If literals are closer together than this, parsing all records is cheaper than locating them.
 _DENSE_BYTES = 100
 # If a format literal is denser than this, its pattern is cheaper than parsing its records.
 _DENSE_FORMAT_BYTES = 16_000
@@ -66,47 +64,33 @@ class Prefilter:
             for literals in required
             if all(_literals_for(text) for text in literals if isinstance(text, str))
         )
-        # The set that was rarest most recently comes first.
-        self._sets = [_LiteralSet(literals) for literals in islice(usable, _SETS_MAX)]
+        #: The set that was rarest most recently comes first.
+        self.sets = [LiteralSet(literals) for literals in islice(usable, _SETS_MAX)]
         self._calls = 0
 
-    def positions_in(self, data: Data, caseless: Data | None = None) -> list[int] | None:
+    def positions_in(self, data: Data) -> list[int] | None:
         """Return the ascending positions of the literals of one set. A record that covers none of
-        them cannot match. None means that any record can.
-
-        A caller that knows the data to have no escapes can pass ``caseless``, which is faster.
-        That is the data with ``CASE_BIT`` set in every byte.
-        """
-        if not self._sets:
+        them cannot match. None means that any record can."""
+        if not self.sets:
             return None
-        count_max = 1 + len(data) // _DENSE_BYTES
+        count_max = LiteralSet.sparse_max(len(data))
         tries_all = self._calls % _CALLS_PER_CHOICE == 0
-        tried = self._sets[:] if tries_all else self._sets[:1]
+        tried = self.sets[:] if tries_all else self.sets[:1]
         self._calls += 1
         rarest = None
-        for index, literal_set in enumerate(tried):
-            positions = literal_set.positions_in(data, caseless, count_max)
+        for literal_set in tried:
+            positions = literal_set.positions_in(data, None, count_max)
             if positions is not None:
-                self._sets.insert(0, self._sets.pop(index))
+                self.prefer(literal_set)
                 rarest = sorted(positions)
                 count_max = len(positions) - 1
                 if not positions:
                     break
         return rarest
 
-    def excludes(self, candidate: Fields) -> bool:
-        """True if a record cannot match because it lacks the literals of a set other than the
-        rarest one. This is much faster than parsing it."""
-        if len(self._sets) < 2:
-            return False
-        _, _, key, value, headers = candidate
-        data = (value or b"") + (key or b"")
-        if headers:
-            data += b"".join([name.encode() + (content or b"") for name, content in headers])
-        for literal_set in self._sets[1:]:
-            if not literal_set.may_be_spelled_in(data):
-                return not may_have_escapes(data)
-        return False
+    def prefer(self, literals: "LiteralSet") -> None:
+        """Note that a set has excluded the most records."""
+        self.sets = [literals, *(other for other in self.sets if other is not literals)]
 
 
 class _CompiledFormat(NamedTuple):
@@ -116,7 +100,7 @@ class _CompiledFormat(NamedTuple):
     pattern: re.Pattern[bytes] | None
 
 
-class _LiteralSet:
+class LiteralSet:
     """Alternative literals, of which a matching record contains at least one."""
 
     def __init__(self, alternatives: Sequence[RequiredLiteral]) -> None:
@@ -149,11 +133,6 @@ class _LiteralSet:
                 bytes(byte | CASE_BIT for byte in literal) for literal in self._literals
             ]
 
-        self._lower_record = zero_digits if self._formats else lower
-        # The keys of levels come first, because most lines have one.
-        in_order = dict.fromkeys([*numbers, *self._all_literals])
-        self._record_literals = list(map(self._lower_record, in_order))
-
     @cached_property
     def _escapes(self) -> EscapeFinder:
         return EscapeFinder(self._all_literals)
@@ -162,17 +141,23 @@ class _LiteralSet:
     def _absent_literals(self) -> AbsentLiterals:
         return AbsentLiterals(self._all_literals)
 
-    def may_be_spelled_in(self, record: bytes) -> bool:
-        """False if a record lacks all of the literals, unless an escape hides one."""
-        lowered = self._lower_record(record)
-        for literal in self._record_literals:  # noqa: SIM110 (a generator would be slower)
-            if lowered.find(literal) >= 0:
-                return True
-        return False
+    @property
+    def can_use_caseless(self) -> bool:
+        """True if ``positions_in`` is faster with caseless data."""
+        return bool(self._caseless_literals)
+
+    @staticmethod
+    def sparse_max(size_bytes: int) -> int:
+        """Return the number of positions up to which locating them in some data pays."""
+        return 1 + size_bytes // _DENSE_BYTES
 
     def positions_in(self, data: Data, caseless: Data | None, count_max: int) -> list[int] | None:
         """Return the positions in any order, or None if there are more than ``count_max``. Of the
-        three ways to find them, this takes the fastest that suits the literals and the data."""
+        three ways to find them, this takes the fastest that suits the literals and the data.
+
+        A caller that knows the data to have no escapes can pass ``caseless``, which is the data
+        with ``CASE_BIT`` set in every byte.
+        """
         if caseless is not None and self._caseless_literals:
             searches = [(caseless, literal) for literal in self._caseless_literals]
             return _occurrences(searches, count_max)

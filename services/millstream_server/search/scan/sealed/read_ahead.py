@@ -11,8 +11,15 @@ from millstream_server.sealing.rows import schema
 
 #: One download covers at most this many row groups, which a worker scans in one time slice.
 GROUPS_PER_DOWNLOAD = 8
-#: The small columns that every hit needs.
-HIT_NUMBERS = (schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
+# The columns that every hit needs, in addition to its value.
+_HIT_COLUMNS = (
+    schema.SORT_TIME,
+    schema.TIMESTAMP,
+    schema.LEADER_EPOCH,
+    schema.NANOS,
+    schema.KEY,
+    schema.HEADERS,
+)
 
 
 class ReadAhead:
@@ -42,5 +49,9 @@ class ReadAhead:
             previous = self._names[self._order[at - 1]]
             if wanted <= previous:
                 groups = self._order[at : at + GROUPS_PER_DOWNLOAD]
-                wanted = previous
-        return groups, wanted.union(HIT_NUMBERS if schema.VALUE in wanted else ())
+                wanted = set(previous)
+        if schema.VALUE in wanted:
+            wanted.update(_HIT_COLUMNS)
+        elif schema.SORT_TIME in wanted:  # The nanoseconds order the rows of one millisecond.
+            wanted.add(schema.NANOS)
+        return groups, wanted

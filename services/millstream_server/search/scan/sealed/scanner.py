@@ -17,6 +17,7 @@ from millstream_server.sealing.format.manifest import (
     UndecodableBatch,
 )
 from millstream_server.sealing.parquet.reader import LruCache, ReadCache, SealedFile
+from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
     filter_of,
@@ -30,7 +31,6 @@ from millstream_server.search.scan.sealed.source import SealedRecordSource
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.model.errors import NewerFormatError
 
-_ROW_CACHE_BYTES = 64 << 20
 _SUMMARY_CACHE_BYTES = 32 << 20
 _decode_cached = msgpack.Decoder(CachedRanges).decode
 
@@ -39,9 +39,10 @@ class SealedScanner:
     """Keeps footers, summaries and partly scanned row groups between tasks, but no open file, which
     would occupy disk space after its deletion."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: Files, blocks: BlockCache | None = None) -> None:
         self._files = files
-        self._cache = ReadCache(row_bytes=_ROW_CACHE_BYTES)
+        self._cache = ReadCache()
+        self._blocks = BlockCache() if blocks is None else blocks
         self._summaries: LruCache[Any] = LruCache(_SUMMARY_CACHE_BYTES)
 
     def scan(self, task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
@@ -64,7 +65,7 @@ class SealedScanner:
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
         segment = SearchedSegment(file, index, self._summaries)
-        response = _scan_segment(segment, request, is_late)
+        response = _scan_segment(segment, self._blocks, request, is_late)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(
             response=response, needs_refresh=segment.needs_refresh, index_error=segment.index_error
@@ -92,11 +93,14 @@ class SealedScanner:
 
 
 def _scan_segment(
-    segment: SearchedSegment, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
+    segment: SearchedSegment,
+    blocks: BlockCache,
+    request: pb.SearchSpanRequest,
+    is_late: Callable[[], bool],
 ) -> pb.SearchSpanResponse:
     offsets = range(request.start_offset, request.end_offset)
-    source = SealedRecordSource(segment, offsets, unreturned_times(request))
-    if not source.block_count:
+    source = SealedRecordSource(segment, request.topic, offsets, unreturned_times(request), blocks)
+    if not source.part_count:
         return _no_rows(request)
     try:
         return scan(source, request, is_late)
@@ -118,16 +122,16 @@ def _divided(
     """Divide a chunk before some row groups. The pieces are downloaded concurrently, and a scan
     that misses the cache repeats little work."""
     response = _no_rows(request)
-    for low, high in pairwise([0, *map(source.numbers.index, borders), source.block_count]):
-        blocks = range(low, high)
-        offsets = source.offsets(blocks)
+    for low, high in pairwise([0, *map(source.numbers.index, borders), source.part_count]):
+        parts = range(low, high)
+        offsets = source.offsets(parts)
         groups = [segment.groups[number] for number in source.numbers[low:high]]
         newest_ms = max(group.max_sort_ms for group in groups)
         oldest_ms = min(group.min_sort_ms for group in groups)
         response.remaining.add(
             start_offset=offsets.start,
             end_offset=offsets.stop,
-            size_bytes=source.size_bytes(blocks),
+            size_bytes=source.size_bytes(parts),
             bound_ms=newest_ms if request.newest_first else oldest_ms,
         )
     return response

@@ -4,12 +4,12 @@ The search index and the field columns only save work. If they cannot be used, t
 nothing, and the segment needs a refresh.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from copy import copy
 from functools import cached_property, lru_cache, partial
 from typing import Any, TypeVar
 
-import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
@@ -22,7 +22,6 @@ from millstream_server.logs.columns.origins import (
     with_labels,
 )
 from millstream_server.logs.columns.table import FieldTable
-from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.nanos import with_pushed_nanos
@@ -69,6 +68,7 @@ class SearchedSegment:
     ) -> None:
         self._file = file
         self._summaries = summaries
+        self.file_id = file.id
         self.groups = file.groups
         self.groups_in = file.groups_in
         self.has_current_parser = file.manifest.parser_version == PARSER_VERSION
@@ -85,18 +85,15 @@ class SearchedSegment:
             self._index is None or self._index.is_outdated or not self.has_current_parser
         )
 
-    def read(self, groups: Sequence[int], names: Collection[str], *, cached: bool = False) -> Rows:
-        """Return columns of some row groups. Only a single row group can be cached."""
-        self.read_ahead.note(groups, names)
-        try:
-            if cached:
-                return self._file.read_cached(groups[0], tuple(names))
+    def read(self, groups: Sequence[int], names: Collection[str]) -> Rows:
+        """Return columns of some row groups, other than the headers."""
+        with self._reading(groups, names):
             return self._file.read_groups(groups, names)
-        except NotCachedError:
-            self._file.require(*self.read_ahead.widen(groups, names))
-            raise
-        except CorruptFileError as error:
-            raise UnreadableError(str(error)) from error
+
+    def headers(self, groups: Sequence[int]) -> HeaderSets:
+        """Return the headers of some row groups."""
+        with self._reading(groups, [schema.HEADERS]):
+            return self._file.read_header_sets(groups)
 
     def numbers(self, groups: Sequence[int], name: str) -> Numbers:
         """Return a record column of integers."""
@@ -173,16 +170,7 @@ class SearchedSegment:
     def record_nanos(self, groups: Sequence[int]) -> Numbers:
         """Return ``record_nanos`` for each row. The file must have the current parser."""
         nanos = self.numbers(groups, schema.NANOS)
-        return nanos if self._knows_pushes else with_pushed_nanos(nanos, self._headers(groups))
-
-    def loki_nanos(self, groups: Sequence[int], topic: str, partition: int) -> Numbers | None:
-        """Return ``loki_nanos`` for each row, or None if the lines must be parsed."""
-        if not self.has_current_parser:
-            return None
-        nanos = self.record_nanos(groups)
-        is_pushed = self._origins(groups).cells(PUSHED_FIELD).test(lambda cell: cell.exists).certain
-        derived = derived_nanos(topic, partition, self.numbers(groups, schema.OFFSET))
-        return np.where(is_pushed | (nanos != 0), nanos, derived)
+        return nanos if self._knows_pushes else with_pushed_nanos(nanos, self.headers(groups))
 
     @property
     def _knows_pushes(self) -> bool:
@@ -195,12 +183,18 @@ class SearchedSegment:
         streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
         if streams and (origins := streams.origins(groups)):
             return origins
-        return RowOrigins.of(self._headers(groups))
+        return RowOrigins.of(self.headers(groups))
 
-    def _headers(self, groups: Sequence[int]) -> HeaderSets:
-        if not any(self.groups[group].has_headers for group in groups):
-            return HeaderSets.none(sum(self.groups[group].row_count for group in groups))
-        return HeaderSets.from_arrow(self.read(groups, (schema.HEADERS,))[schema.HEADERS])
+    @contextmanager
+    def _reading(self, groups: Sequence[int], names: Collection[str]) -> Iterator[None]:
+        self.read_ahead.note(groups, names)
+        try:
+            yield
+        except NotCachedError:
+            self._file.require(*self.read_ahead.widen(groups, names))
+            raise
+        except CorruptFileError as error:
+            raise UnreadableError(str(error)) from error
 
     @cached_property
     def _columns(self) -> list[FieldColumn]:

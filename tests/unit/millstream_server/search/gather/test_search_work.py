@@ -16,6 +16,7 @@ from millstream_server.search.gather.memory import MergeMemory
 from millstream_server.search.gather.position import PartitionRange, SearchPosition
 from millstream_server.search.gather.search import Search
 from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.scan import scan
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
@@ -31,11 +32,20 @@ both_formats = pytest.mark.parametrize("batch_of", [stored_batch, stored_kafka_b
 class CountingLeaders:
     """Scans partitions in memory, which are given as their timestamps, and counts the work."""
 
-    def __init__(self, partitions, per_batch, batch_of=stored_batch, line=b"x" * 300, late=False):
+    def __init__(
+        self,
+        partitions,
+        per_batch,
+        batch_of=stored_batch,
+        line=b"x" * 300,
+        late=False,
+        cache_bytes=1 << 26,
+    ):
         self.partitions = partitions
         self.work = Counter()
         self._late = late
         self._batches = []
+        self._blocks = BlockCache(cache_bytes)
         for times_ms in partitions:
             records = [(offset, time_ms, None, line, []) for offset, time_ms in enumerate(times_ms)]
             starts = range(0, len(records), per_batch)
@@ -54,13 +64,20 @@ class CountingLeaders:
         }
 
     async def search_chunk(self, partition, request):
+        batches = self._batches[partition.number]
+        before = [batch for header, batch in batches if header.next_offset <= request.start_offset]
         covering = [
             batch
-            for header, batch in self._batches[partition.number]
-            if header.next_offset > request.start_offset and header.base_offset < request.end_offset
+            for header, batch in batches[len(before) :]
+            if header.base_offset < request.end_offset
         ]
-        data = framed(*covering)
-        response = scan(BatchSource(data), request, is_late=lambda: self._late)
+        source = BatchSource(
+            framed(*covering),
+            blocks=self._blocks,
+            segment_id=partition.number,
+            position=len(framed(*before)),
+        )
+        response = scan(source, request, is_late=lambda: self._late)
         self.work.update(scans=1, hits=len(response.hits))
         return response
 
@@ -141,7 +158,7 @@ async def test_lines_larger_than_their_share_are_scanned_at_most_twice(newest_fi
 async def test_the_waiting_hits_stay_within_the_memory_limit():
     random, memory_bytes = Random(1), 1 << 20
     unordered = [random.sample(range(1000), 50) for _ in range(20)]
-    leaders = CountingLeaders(unordered, 5, line=b"x" * 5000)
+    leaders = CountingLeaders(unordered, 5, line=b"x" * 5000, cache_bytes=0)
     start_tracing()
     try:
         hits = [len(response.hits) async for response in responses_of(leaders, memory_bytes)]
@@ -177,6 +194,16 @@ async def test_scans_grow_if_the_first_hits_are_at_the_far_end_of_a_batch(batch_
     assert (await work_of(leaders, newest_first, limit=10))["scans"] < 20
 
 
+@both_orders
+@pytest.mark.parametrize("per_batch", [50, 5000])
+async def test_a_search_with_a_limit_builds_only_its_hits_from_shuffled_times(
+    per_batch, newest_first
+):
+    leaders = CountingLeaders([Random(1).sample(range(5000), 5000)], per_batch)
+    work = await work_of(leaders, newest_first, limit=10)
+    assert (work["scans"], work["hits"]) == (1, 10)
+
+
 @pytest.mark.sampled
 @both_orders
 async def test_late_scans_of_a_large_batch_decode_little_more_than_they_return(
@@ -185,9 +212,9 @@ async def test_late_scans_of_a_large_batch_decode_little_more_than_they_return(
     leaders = CountingLeaders([range(5000)], 5000, stored_kafka_batch, line=b"x", late=True)
     decode = kafka_records.decode
 
-    def counted_decode(data, count, name_errors):
+    def counted_decode(data, count, name_errors, **options):
         leaders.work.update(decoded=count)
-        return decode(data, count, name_errors)
+        return decode(data, count, name_errors, **options)
 
     monkeypatch.setattr(kafka_records, "decode", counted_decode)
     work = await work_of(leaders, newest_first)

@@ -35,10 +35,18 @@ def as_0_4_reads(form, data):
         content[name] = msgpack.decode(getattr(message, name))
     if form is UntypedSpanResponse:
         content["standing"] = list(map(merged_tallies, message.standing))
+        content["remaining"] = joined_rest(message.remaining)
     size_bytes = message.ByteSize()
     message.DiscardUnknownFields()
     assert message.ByteSize() == size_bytes
     return content
+
+
+def joined_rest(chunks):
+    """A leader may divide the rest of a chunk anywhere. The recorded bounds are upper ones."""
+    offsets = [offset for chunk in chunks for offset in range(chunk.start_offset, chunk.end_offset)]
+    bounds_ms = [chunk.bound_ms for chunk in chunks if chunk.HasField("bound_ms")]
+    return sorted(offsets), sum(chunk.size_bytes for chunk in chunks), max(bounds_ms, default=None)
 
 
 def merged_tallies(result):

@@ -19,8 +19,8 @@ from millstream_server.sealing.columns.summaries import (
 )
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.results.counts.collector import CountCollector
-from millstream_server.search.scan import bulk_counts
-from millstream_server.search.scan import scan as scan_module
+from millstream_server.search.scan import row_counts, selected_rows
+from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.counting.columns import count_rows, count_summaries
 from millstream_server.search.scan.scan import scan
@@ -145,8 +145,9 @@ def test_summaries_of_scattered_times_and_many_services_are_small_and_still_coun
 @pytest.mark.parametrize("seed", range(100))
 def test_a_scan_that_counts_in_bulk_can_stop_anywhere(seed, monkeypatch):
     random = Random(seed)
-    monkeypatch.setattr(bulk_counts, "_WINDOW_LINES", random.choice((8, 30, 999)))
-    monkeypatch.setattr(bulk_counts, "_WINDOW_LINES_MIN", 4)
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", random.choice((16_000, 1 << 20)))
+    monkeypatch.setattr(row_counts, "_GROUPS_MAX", random.choice((4, 999)))
+    monkeypatch.setattr(selected_rows, "HANDFUL", 4)
     values, headers = odd_lines(random, 80)
     lines = Records([random.choice((value, *SHOP)) for value in values], headers)
     times_ms = [NOW_MS + random.randrange(100) for _ in values]
@@ -186,7 +187,7 @@ def count_in(values, field, **options):
 def test_a_count_of_small_unsealed_batches_parses_few_lines(monkeypatch):
     lines = []
     monkeypatch.setattr(
-        scan_module, "ParsedLine", lambda *record: lines.append(record) or ParsedLine(*record)
+        selected_rows, "ParsedLine", lambda *record: lines.append(record) or ParsedLine(*record)
     )
     response = count_in(SHOP * 2500, "level")
     assert groups_in(response) == {(None, ("INFO",)): 2500, (None, ("ERROR",)): 2500}

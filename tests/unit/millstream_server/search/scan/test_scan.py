@@ -12,6 +12,7 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.search.gather.merge import HitMerge, HitPage
 from millstream_server.search.gather.position import PartitionRange
+from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.prefilter import literals
@@ -34,7 +35,10 @@ def _small_groups(monkeypatch):
     """The short logs of these tests must consist of several groups of batches, and their frequent
     literals must not turn the prefilter off."""
     monkeypatch.setattr(literals, "_DENSE_BYTES", 10)
-    monkeypatch.setattr(batch_source, "_GROUP_BYTES", 2000)
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 48_000)
+    monkeypatch.setattr(batch_source, "_BLOCK_BYTES_MAX", 5000)
+    monkeypatch.setattr(batch_source, "_SPARSE_LITERALS_MAX", 20)
+    monkeypatch.setattr(selected_rows, "HANDFUL", 12)
 
 
 class StoredLog:
@@ -110,6 +114,7 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
                     newest_first=newest_first,
                     after=one.after and one.after._asdict(),
                     hits_max=random.choice((1, 5, 999)),
+                    may_omit_hits=random.random() < 0.5,
                 )
                 scanning.append((chunk, response))
             if scanning:

@@ -14,9 +14,9 @@ from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.sealing.parquet import derived
 from millstream_server.search.language.parser import parse_query
-from millstream_server.search.scan import bulk_counts, scan
+from millstream_server.search.scan import first_hits, literal_rows, row_counts, scan, selected_rows
 from millstream_server.search.scan.prefilter import literals
-from millstream_server.search.scan.sealed import counting, rows, segment
+from millstream_server.search.scan.sealed import segment, source, summary_counts
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.batches import compacted_batches
 from millstream_server.storage.batches.timestamp_types import RETYPED
@@ -42,11 +42,12 @@ def _small_steps(monkeypatch):
     """The short logs of these tests must take several steps of each kind."""
     monkeypatch.setattr(literals, "_DENSE_BYTES", 10)
     monkeypatch.setattr(scan, "_LARGE_BLOCK_BYTES", 3000)
-    monkeypatch.setattr(bulk_counts, "_WINDOW_LINES_MIN", 8)
-    monkeypatch.setattr(rows, "_SLICE_BYTES", 2000)
-    monkeypatch.setattr(rows, "_DECODED_TOGETHER", 7)
-    monkeypatch.setattr(counting, "_GROUPS_PER_READ", 3)
-    monkeypatch.setattr(counting, "_LABELS_MAX", 30)
+    monkeypatch.setattr(selected_rows, "HANDFUL", 12)
+    monkeypatch.setattr(literal_rows, "_SLICE_BYTES", 2000)
+    monkeypatch.setattr(first_hits, "_VERIFIED_ROWS_MAX", 4)
+    monkeypatch.setattr(source, "_GROUPS_PER_READ", 3)
+    monkeypatch.setattr(summary_counts, "_LABELS_MAX", 30)
+    monkeypatch.setattr(row_counts, "_LABELS_MAX", 30)
 
 
 def random_record(random, offset, odd_share):

@@ -1,8 +1,6 @@
 """A search of sealed segments decompresses and downloads only the row groups that it needs."""
 
 import json
-import subprocess
-import sys
 from collections import Counter
 from random import Random
 
@@ -126,12 +124,6 @@ async def test_the_newest_lines_of_a_single_timestamp_need_one_row_group(tmp_pat
     hits = (await log.search(newest_first=True, limit=10)).hits
     assert [hit.record.offset for hit in hits] == [*range(999, 989, -1)]
     assert reads["value"] == 1
-
-
-def test_a_worker_starts_without_pyarrow_and_numpy():
-    program = "import sys, millstream_server.search.worker; print(*sys.modules)"
-    modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert not {"pyarrow", "numpy"}.intersection(modules)
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.search.language.values import digest
 from millstream_server.search.results.standing import collector, old_lines, query_count
-from millstream_server.search.scan.batches import column_blocks as batch_columns
+from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.reading import progress
 from millstream_server.search.standing.service import past_series
 from millstream_server.search.standing.windows import grid
@@ -32,7 +32,7 @@ def use_small_limits(random, monkeypatch):
     monkeypatch.setattr(grid, "_WINDOW_BUCKETS", random.choice((4, 64)))
     monkeypatch.setattr(grid, "_LOOKBACK_BUCKETS", 4)
     monkeypatch.setattr(progress, "_FUTURE_MS", random.choice((10_000, 300_000)))
-    monkeypatch.setattr(batch_columns, "_ROWS_MAX", random.choice((11, 1000)))
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", random.choice((16_000, 1 << 20)))
     monkeypatch.setattr(collector, "_RESPONSE_BYTES", random.choice((300, 1 << 20)))
     monkeypatch.setattr(query_count, "_LABELS_MAX", random.choice((24, 4000)))
     monkeypatch.setattr(query_count.QueryCount, "_is_late", lambda *_: random.random() < 0.03)

@@ -4,10 +4,9 @@ import asyncio
 
 import pytest
 
-from millstream_server.search.results.standing import collector
+from millstream_server.search.results.standing import collector, query_count
 from millstream_server.search.results.standing.query_count import QueryCount
-from millstream_server.search.scan import column_block
-from millstream_server.search.scan.batches import column_blocks as batch_columns
+from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.standing.reading import progress, scans
 from millstream_server.search.standing.windows.grid import BucketGrid, bucket_of
 from millstream_server.search.standing.windows.model import StandingQuery
@@ -40,7 +39,7 @@ async def test_each_record_is_scanned_once_for_all_queries_even_after_an_electio
 
 
 async def test_short_windows_are_complete_while_long_ones_are_loading(leaders, monkeypatch):
-    monkeypatch.setattr(batch_columns, "_ROWS_MAX", 1)
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 8)
     for log in [leaders.add_partition() for _ in range(4)]:
         for age_ms in (DAY_MS // 2, DAY_MS // 4, 2000, 1000):
             log.append(START_MS - age_ms, "line")
@@ -88,7 +87,7 @@ async def test_a_slow_query_falls_behind_alone_and_catches_up(leaders, monkeypat
 
 
 async def test_a_fault_in_one_query_is_a_gap_only_for_that_query(leaders, monkeypatch):
-    monkeypatch.setattr(column_block, "signature_of", lambda line: 1 / 0)
+    monkeypatch.setattr(query_count, "signature_of", lambda line: 1 / 0)
     leaders.add_partition().append(START_MS, "line")
     faulty, other = leaders.put(by_signature=True), leaders.put("other")
     now_ms = await leaders.tick()

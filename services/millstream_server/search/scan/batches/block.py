@@ -1,0 +1,103 @@
+"""Decoded batches as a block of columns. No I/O."""
+
+from collections.abc import Collection, Sequence
+from functools import cached_property
+
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import (
+    RowOrigins,
+    label_fields,
+    line_fields,
+    with_labels,
+)
+from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.decoding import DecodedBatch
+from millstream_server.sealing.rows.from_batches import BatchConverter
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.scan.record_block import RecordBlock
+
+_NUMBERS = (schema.OFFSET, schema.SORT_TIME, schema.TIMESTAMP, schema.LEADER_EPOCH)
+# A decoded set of headers, and its origin, take about this many times the size of its bytes.
+_HEADER_GROWTH = 8
+
+
+class BatchColumns:
+    """The columns that sealing would store for some batches."""
+
+    def __init__(self, batches: Sequence[DecodedBatch], *, log_append_time: bool) -> None:
+        rows = _rows_of(batches, log_append_time)
+        self.numbers = {name: numbers_of(rows[name]) for name in _NUMBERS}
+        keys = rows[schema.KEY]
+        self.keys = None if keys.null_count == len(keys) else strings_of(keys)
+        self.values = rows[schema.VALUE]
+        self.headers = HeaderSets.from_arrow(rows[schema.HEADERS])
+        self.size_bytes: int = _HEADER_GROWTH * self.headers.distinct.array.nbytes
+        self.size_bytes += sum(rows[name].nbytes for name in (*_NUMBERS, schema.KEY, schema.VALUE))
+
+    @cached_property
+    def origins(self) -> RowOrigins:
+        """The labels and the metadata that the headers determine."""
+        return RowOrigins.of(self.headers)
+
+
+class BatchBlock(RecordBlock):
+    """Decoded batches."""
+
+    def __init__(self, columns: BatchColumns, memory: BlockMemory) -> None:
+        super().__init__(len(columns.values), memory)
+        self._columns = columns
+
+    @property
+    def offsets(self) -> Integers:
+        return self._columns.numbers[schema.OFFSET]
+
+    @property
+    def sort_ms(self) -> Integers:
+        return self._columns.numbers[schema.SORT_TIME]
+
+    @property
+    def times_ms(self) -> Integers:
+        return self._columns.numbers[schema.TIMESTAMP]
+
+    @property
+    def epochs(self) -> Integers:
+        return self._columns.numbers[schema.LEADER_EPOCH]
+
+    @property
+    def keys(self) -> Strings | None:
+        return self._columns.keys
+
+    @property
+    def values(self) -> pa.Array:
+        return self._columns.values
+
+    @property
+    def headers(self) -> HeaderSets:
+        return self._columns.headers
+
+    def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        """Return the fields that were extracted from all rows, and the labels of the headers."""
+        columns = {}
+        for name in (*names, *line_fields(names)):
+            extracted = self._memory.extracted.get(name)
+            if extracted is not None and len(extracted.rows) == self.row_count:
+                columns[name] = extracted.cells
+        table = FieldTable(self.row_count, columns)
+        labels = [name for name in label_fields(names) if name not in columns]
+        return with_labels(table, labels, self._columns.origins.cells) if labels else table
+
+
+def _rows_of(batches: Sequence[DecodedBatch], log_append_time: bool) -> Rows:
+    pieces: list[Rows] = []
+    converter = BatchConverter(pieces.append, log_append_time=log_append_time)
+    for batch in batches:
+        converter.add(batch)
+    converter.flush()
+    if len(pieces) == 1:
+        return pieces[0]
+    return {name: pa.concat_arrays([piece[name] for piece in pieces]) for name in pieces[0]}

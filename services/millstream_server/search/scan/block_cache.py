@@ -1,0 +1,118 @@
+"""Keeps the work on recent blocks between the scans of a worker. No I/O.
+
+The console asks for the hits, the histogram and the fields of the same last minutes, and a scan
+that stops within a block is soon continued. So a block keeps its columns, its parsed lines, its
+extracted cells and the verdicts of recent filters in a ``BlockMemory``, which outlives the scan.
+
+A source finds a memory by the content of its block, so it is never stale. Parsed lines are several
+times as large as everything else, so a full cache drops them first.
+"""
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import NamedTuple
+
+from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.table import Cells, Integers
+from millstream_server.search.language.terms import Term
+
+_CACHE_BYTES = 64 << 20
+# The objects of a parsed line take about this many times its size, and a fixed amount.
+_PARSED_GROWTH = 5
+_PARSED_ROW_BYTES = 500
+_DISTINCT_CELL_BYTES = 150
+# Each entry counts as at least this large, which limits their number.
+_ENTRY_BYTES = 256 << 10
+
+
+class ParsedRows(NamedTuple):
+    """The lines of some rows of a block."""
+
+    rows: Integers
+    lines: ParsedLines
+
+    @property
+    def has_layers(self) -> bool:
+        """False if only the bytes of the lines have been needed so far."""
+        return "layers" in vars(self.lines)
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory."""
+        value_bytes: int = self.lines.raw.values.nbytes
+        if not self.has_layers:
+            return value_bytes
+        return _PARSED_GROWTH * value_bytes + _PARSED_ROW_BYTES * len(self.rows)
+
+
+class ExtractedCells(NamedTuple):
+    """The cells of one field in some rows of a block."""
+
+    rows: Integers
+    cells: Cells
+
+
+class BlockMemory:
+    """What scans have computed for one block of one topic."""
+
+    def __init__(self) -> None:
+        #: The size of the columns, which a subclass holds.
+        self.column_bytes = 0
+        #: The most recently used lines come last.
+        self.parsed: list[ParsedRows] = []
+        self.extracted: dict[str, ExtractedCells] = {}
+        #: What is known about each row so far. The most recently created verdict comes last.
+        self.verdicts: dict[Term, MatchVerdict] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory."""
+        size_bytes = max(_ENTRY_BYTES, self.column_bytes)
+        size_bytes += sum(parsed.size_bytes for parsed in self.parsed)
+        size_bytes += sum(2 * len(verdict.certain) for verdict in self.verdicts.values())
+        for rows, cells in self.extracted.values():
+            size_bytes += rows.nbytes + cells_bytes(cells)
+        return size_bytes
+
+
+def cells_bytes(cells: Cells) -> int:
+    """Estimate the memory of a column."""
+    return cells.codes.nbytes + _DISTINCT_CELL_BYTES * len(cells.distinct)
+
+
+class BlockCache:
+    """The memories of the most recently used blocks, up to a total size."""
+
+    def __init__(self, bytes_max: int = _CACHE_BYTES) -> None:
+        self._bytes_max = bytes_max
+        self._memories: OrderedDict[Hashable, BlockMemory] = OrderedDict()
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the memory. It grows while a scan works on the blocks."""
+        return sum(memory.size_bytes for memory in self._memories.values())
+
+    def get(self, key: Hashable) -> BlockMemory | None:
+        """Return the memory of a block, if it is cached."""
+        if key in self._memories:
+            self._memories.move_to_end(key)
+        return self._memories.get(key)
+
+    def put(self, key: Hashable, memory: BlockMemory) -> None:
+        """Add or replace the memory of a block."""
+        self._memories.pop(key, None)
+        self._memories[key] = memory
+        self.trim()
+
+    def trim(self) -> None:
+        """Free memory until the cache is within its limit."""
+        excess_bytes = self.size_bytes - self._bytes_max
+        for memory in self._memories.values():
+            if excess_bytes <= 0:
+                return
+            excess_bytes -= sum(parsed.size_bytes for parsed in memory.parsed)
+            memory.parsed = []
+        while excess_bytes > 0:
+            _, memory = self._memories.popitem(last=False)
+            excess_bytes -= memory.size_bytes

@@ -1,0 +1,123 @@
+"""Selects the rows of a block that match a filter. No I/O.
+
+Each stage is more expensive than the one before, and sees only the rows that are still *open*. For
+``service=shop timeout`` on a row group of 16,000 rows:
+
+1. ``screen`` takes the verdict of the stored column ``service``, which leaves 4,000 rows open. The
+   prefilter finds the bytes of ``timeout`` in 300 of them.
+2. ``decide`` passes these rows to the bulk parser, which accepts 290 and rejects 9.
+3. ``verify`` asks the line parser about the last row, which may be a huge one.
+
+The stages narrow the block's own verdict, so a later scan of a cached block repeats none of them.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import string_array, taken
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.table import Integers
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan import selected_rows
+from millstream_server.search.scan.filtering.decisions import decide_lines
+from millstream_server.search.scan.literal_rows import rows_with_literals
+from millstream_server.search.scan.prefilter.literals import Prefilter
+from millstream_server.search.scan.record_block import RecordBlock, fields_named_by
+from millstream_server.search.scan.selected_rows import SelectedRows
+
+# The line parser reads such rows in less time than the prefilter needs to start.
+_TINY_ROWS_MAX = 6
+_TINY_BYTES_MAX = 4096
+
+
+class Matches(NamedTuple):
+    """The rows that match."""
+
+    rows: SelectedRows
+    #: If the time ran out, the offset of the last row that was examined.
+    last_offset: int | None = None
+
+
+class RowFilter:
+    """A filter. Without a term, every row matches."""
+
+    def __init__(self, term: Term | None, prefilter: Prefilter) -> None:
+        self._term = term
+        self._prefilter = prefilter
+
+    def matches(self, rows: SelectedRows) -> Matches:
+        """Run all stages."""
+        return self.verify(self.decide(self.screen(rows)))
+
+    def screen(self, rows: SelectedRows) -> SelectedRows:
+        """Return the rows that neither the stored fields nor the prefilter exclude."""
+        if self._term is None or not len(rows):
+            return rows
+        possible = rows.block.verdict(self._term).possible
+        open_rows = rows.rows[self.is_open(rows)]
+        if self._prefilter.sets and not _are_tiny(rows.block, open_rows):
+            candidates = rows_with_literals(self._prefilter, rows.block, open_rows)
+            possible[open_rows] = False
+            possible[candidates] = True
+        return rows.take(possible[rows.rows])
+
+    def decide(self, rows: SelectedRows) -> SelectedRows:
+        """Return the rows that the bulk parser does not exclude."""
+        if self._term is None:
+            return rows
+        open_rows = rows.take(self.is_open(rows))
+        if len(open_rows) <= selected_rows.HANDFUL:
+            return rows
+        found = decide_lines(
+            self._term,
+            open_rows.lines,
+            topic=rows.context.topic,
+            read_keys=lambda: _keys_of(open_rows),
+            stored=open_rows.stored_table(fields_named_by(self._term)),
+        )
+        certain, possible = rows.block.verdict(self._term)
+        certain[open_rows.rows] = found.certain
+        possible[open_rows.rows] = found.possible
+        return rows.take(possible[rows.rows])
+
+    def verify(self, rows: SelectedRows, *, may_stop: bool = True) -> Matches:
+        """Return the rows that match. If the time runs out, those beyond the last examined row are
+        left out."""
+        if self._term is None or not len(rows):
+            return Matches(rows)
+        certain, possible = rows.block.verdict(self._term)
+        is_match = certain[rows.rows]
+        open_indexes = list(rows.one_by_one(self.is_open(rows)))
+        for index in open_indexes:
+            line = rows.line(index)
+            is_match[index] = self._term.matches(line)
+            if not line.is_too_deep:  # Every scan must report such a line.
+                certain[rows.rows[index]] = is_match[index]
+                possible[rows.rows[index]] = is_match[index]
+            if may_stop and index != open_indexes[-1] and rows.context.is_late():
+                is_match &= rows.is_nearest(rows.count_through(index))
+                return Matches(rows.take(is_match), rows.offsets.item(index))
+        return Matches(rows.take(is_match))
+
+    def is_open(self, rows: SelectedRows) -> Mask:
+        """Return the rows that no stage has decided yet."""
+        if self._term is None or not len(rows):
+            return np.zeros(len(rows), bool)
+        certain, possible = rows.block.verdict(self._term)
+        return (possible & ~certain)[rows.rows]
+
+
+def _are_tiny(block: RecordBlock, rows: Integers) -> bool:
+    if not 0 < len(rows) <= _TINY_ROWS_MAX:
+        return not len(rows)
+    bounds = block.value_strings.bounds
+    return bool((bounds[rows + 1] - bounds[rows]).sum() <= _TINY_BYTES_MAX)
+
+
+def _keys_of(rows: SelectedRows) -> pa.Array:
+    keys = rows.block.keys
+    if keys is None:
+        return pa.nulls(len(rows), pa.binary())
+    return taken(string_array(keys), rows.rows)

@@ -1,0 +1,156 @@
+"""Row groups as a block of columns. Each column is read when a scan first needs it."""
+
+from collections.abc import Collection, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.table import FieldTable, Integers
+from millstream_server.sealing.format.manifest import RowGroup
+from millstream_server.sealing.rows import schema
+from millstream_server.search.scan.block_cache import BlockCache, BlockMemory, cells_bytes
+from millstream_server.search.scan.messages import ScanFilter
+from millstream_server.search.scan.record_block import RecordBlock, within
+from millstream_server.search.scan.sealed.segment import SearchedSegment
+
+# A decoded set of headers takes about this many times the size of its bytes.
+_HEADER_GROWTH = 4
+
+
+def is_in_offsets(group: RowGroup, offsets: range) -> bool:
+    """True if all rows of a row group are at these offsets."""
+    return offsets.start <= group.first_offset and group.next_offset <= offsets.stop
+
+
+def is_in_times(group: RowGroup, times_ms: range) -> bool:
+    """True if all rows of a row group sort within this time range."""
+    return times_ms.start <= group.min_sort_ms and group.max_sort_ms < times_ms.stop
+
+
+class _ReadFields(NamedTuple):
+    """The result of one read of field columns."""
+
+    names: frozenset[str]
+    table: FieldTable
+
+
+class _ReadColumns(BlockMemory):
+    """The columns that have been read so far."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.arrays: dict[str, pa.Array] = {}
+        self.headers: HeaderSets | None = None
+        self.nanos: Integers | None = None
+        self.fields: list[_ReadFields] = []
+
+
+class SealedBlock(RecordBlock):
+    """One row group, or several whose lines a count does not need."""
+
+    is_sealed = True
+
+    def __init__(
+        self, segment: SearchedSegment, numbers: Sequence[int], topic: str, cache: BlockCache
+    ) -> None:
+        """``numbers`` are those of the row groups, in ascending order."""
+        self.numbers = numbers
+        self._segment = segment
+        self._groups = [segment.groups[number] for number in numbers]
+        self._cache = cache
+        # The id is a digest of the file's content.
+        self._key = segment.file_id, topic, tuple(numbers)
+        cached = cache.get(self._key)
+        self._columns = cached if isinstance(cached, _ReadColumns) else _ReadColumns()
+        super().__init__(sum(group.row_count for group in self._groups), self._columns)
+
+    @cached_property
+    def offsets(self) -> Integers:
+        start = self._groups[0].first_offset
+        end = self._groups[-1].next_offset
+        if end - start == self.row_count:
+            return np.arange(start, end)
+        return numbers_of(self._array(schema.OFFSET))
+
+    @cached_property
+    def sort_ms(self) -> Integers:
+        return numbers_of(self._array(schema.SORT_TIME))
+
+    @cached_property
+    def times_ms(self) -> Integers:
+        return numbers_of(self._array(schema.TIMESTAMP, schema.LEADER_EPOCH))
+
+    @cached_property
+    def epochs(self) -> Integers:
+        return numbers_of(self._array(schema.LEADER_EPOCH, schema.TIMESTAMP))
+
+    @cached_property
+    def keys(self) -> Strings | None:
+        if not any(group.has_keys for group in self._groups):
+            return None
+        return strings_of(self._array(schema.KEY))
+
+    @property
+    def values(self) -> pa.Array:
+        return self._array(schema.VALUE)
+
+    @property
+    def headers(self) -> HeaderSets:
+        columns = self._columns
+        if columns.headers is None:
+            columns.headers = self._segment.headers(self.numbers)
+            columns.column_bytes += columns.headers.codes.nbytes + columns.headers.nanos.nbytes
+            columns.column_bytes += _HEADER_GROWTH * columns.headers.distinct.array.nbytes
+        return columns.headers
+
+    def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        """Return the field columns and the labels. One read serves later calls for its fields."""
+        as_cells = set(names).difference(as_numbers)
+        for read_names, table in self._columns.fields:
+            if read_names.issuperset(names) and as_cells.isdisjoint(table.numbers):
+                columns = {name: table.columns[name] for name in names if name in table.columns}
+                numbers = {name: table.numbers[name] for name in names if name in table.numbers}
+                return FieldTable(self.row_count, columns, numbers)
+        table = self._segment.fields(self.numbers, names, as_numbers)
+        self._columns.fields.append(_ReadFields(frozenset(names), table))
+        self._columns.column_bytes += sum(map(cells_bytes, table.columns.values()))
+        self._columns.column_bytes += sum(column.nbytes for column in table.numbers.values())
+        return table
+
+    def stored_nanos(self) -> Integers | None:
+        columns = self._columns
+        if columns.nanos is None and self._segment.has_current_parser:
+            columns.nanos = self._segment.record_nanos(self.numbers)
+            columns.column_bytes += columns.nanos.nbytes
+        return columns.nanos
+
+    def may_match(self, wanted: ScanFilter) -> bool:
+        return bool(self._segment.may_match(wanted, list(self.numbers)))
+
+    def may_have_escapes(self) -> bool:
+        return any(map(self._segment.may_have_escapes, self.numbers))
+
+    def keep(self) -> None:
+        self._cache.put(self._key, self._columns)
+
+    def rows_in(self, offsets: range, times_ms: range) -> Integers:
+        """Return the rows at some offsets and in a time range. The manifest often suffices."""
+        is_wanted = np.ones(self.row_count, bool)
+        if not all(is_in_offsets(group, offsets) for group in self._groups):
+            is_wanted &= within(self.offsets, offsets)
+        if not all(is_in_times(group, times_ms) for group in self._groups):
+            is_wanted &= within(self.sort_ms, times_ms)
+        return np.flatnonzero(is_wanted)
+
+    def _array(self, name: str, *others: str) -> pa.Array:
+        """Return a record column. Each read has a fixed cost, so it also takes the ``others``."""
+        columns = self._columns
+        if name not in columns.arrays:
+            read = self._segment.read(self.numbers, (name, *others))
+            columns.arrays |= read
+            columns.column_bytes += sum(array.get_total_buffer_size() for array in read.values())
+        return columns.arrays[name]

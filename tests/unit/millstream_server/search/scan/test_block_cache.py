@@ -1,0 +1,157 @@
+"""Successive scans share the decoding and parsing of blocks, and never see stale rows."""
+
+import gc
+import json
+import weakref
+from collections import Counter
+from random import Random
+
+import pytest
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.columns.parsing import parsed_lines
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.search.scan.batches import source as batch_source
+from millstream_server.search.scan.batches.source import BatchSource
+from millstream_server.search.scan.block_cache import BlockCache
+from millstream_server.search.scan.scan import scan
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.sealed_search import SealedLog
+from tests.fakes.stored_batches import framed, stored_batch
+
+PER_BATCH = 100
+BY_LEVEL = {"counting": {"fields": ["level"]}, "groups_max": 99}
+
+
+def batch_at(number, level="info", per_batch=PER_BATCH):
+    offsets = range(number * per_batch, (number + 1) * per_batch)
+    lines = [{"level": level, "user": f"u{offset}"} for offset in offsets]
+    values = [json.dumps(line).encode() for line in lines]
+    return stored_batch([(at, NOW_MS, None, values[at - offsets.start], []) for at in offsets])
+
+
+def scan_of(blocks, batches, first=0, *, topic="logs", per_batch=PER_BATCH, **asked):
+    position = len(framed(*batches[:first]))
+    source = BatchSource(
+        framed(*batches[first:]), blocks=blocks, segment_id=topic, position=position
+    )
+    offsets = {"start_offset": first * per_batch, "end_offset": len(batches) * per_batch}
+    request = pb.SearchSpanRequest(
+        topic=topic, hits_max=9999, bytes_max=1 << 30, **offsets, **asked
+    )
+    return scan(source, request, bool)
+
+
+def levels_in(response):
+    return {group.values[0]: group.count for group in response.counts.groups}
+
+
+@pytest.fixture
+def work(monkeypatch):
+    """The numbers of batches that were decoded, and of lines that were parsed in bulk."""
+    counted = Counter()
+    decode_batch = batch_source.decode_batch
+    layer_chains = parsed_lines.LayerChains
+
+    def decode(batch, header):
+        counted["decoded"] += 1
+        return decode_batch(batch, header)
+
+    def parse(lines):
+        counted["parsed"] += len(lines)
+        return layer_chains(lines)
+
+    monkeypatch.setattr(batch_source, "decode_batch", decode)
+    monkeypatch.setattr(parsed_lines, "LayerChains", parse)
+    monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 4 * len(framed(batch_at(0))))
+    return counted
+
+
+def test_the_consoles_requests_decode_and_parse_each_line_once(work):
+    blocks = BlockCache()
+    batches = [batch_at(number) for number in range(10)]
+    assert len(scan_of(blocks, batches, query="user>=u").hits) == 1000
+    assert levels_in(scan_of(blocks, batches, query="user>=u", counts=BY_LEVEL)) == {"INFO": 1000}
+    assert levels_in(scan_of(blocks, batches, 1, counts=BY_LEVEL)) == {"INFO": 900}
+    assert work == {"decoded": 10, "parsed": 1000}
+
+
+def test_only_the_end_of_a_growing_segment_is_decoded_again(work):
+    blocks = BlockCache()
+    batches = [batch_at(number) for number in range(15)]
+    scan_of(blocks, batches[:14], counts=BY_LEVEL)
+    work.clear()
+    assert levels_in(scan_of(blocks, batches, counts=BY_LEVEL)) == {"INFO": 1500}
+    assert work["decoded"] <= 4
+
+
+def test_other_records_at_the_same_offsets_are_never_served_from_the_cache(work):
+    random = Random(1)
+    blocks = BlockCache()
+    levels = []
+    for _ in range(30):
+        del levels[random.randint(0, len(levels)) :]
+        levels += random.choices(("info", "warn"), k=random.randint(1, 5))
+        batches = [batch_at(number, level) for number, level in enumerate(levels)]
+        first = random.randrange(len(levels))
+        found = scan_of(blocks, batches, first, query="level=info", counts=BY_LEVEL)
+        assert sum(levels_in(found).values()) == PER_BATCH * levels[first:].count("info")
+
+
+def test_equal_batches_of_two_topics_do_not_share_a_verdict():
+    blocks = BlockCache()
+    found = [scan_of(blocks, [batch_at(0)], topic=topic, query="@topic=a") for topic in "ab"]
+    assert [len(response.hits) for response in found] == [PER_BATCH, 0]
+
+
+def test_only_the_batches_with_a_literal_are_decoded(work):
+    batches = [batch_at(number, per_batch=1) for number in range(300)]
+    assert len(scan_of(BlockCache(), batches, per_batch=1, query="u277").hits) == 1
+    assert work["decoded"] < 5
+
+
+def test_a_full_cache_drops_parsed_lines_before_columns_and_cells(work):
+    batches = [batch_at(number) for number in range(8)]
+    unlimited = BlockCache()
+    scan_of(unlimited, batches, counts=BY_LEVEL)
+    bytes_max = unlimited.size_bytes - 1
+    blocks = BlockCache(bytes_max)
+    scan_of(blocks, batches, counts=BY_LEVEL)
+    blocks.trim()
+    work.clear()
+    assert levels_in(scan_of(blocks, batches, counts=BY_LEVEL)) == {"INFO": 800}
+    assert (work, blocks.size_bytes <= bytes_max) == ({}, True)
+
+
+def test_a_block_outside_the_cache_is_freed_without_the_cycle_collector(monkeypatch):
+    references = []
+    columns_of = batch_source.BatchColumns
+
+    def observed(*arguments, **options):
+        columns = columns_of(*arguments, **options)
+        references.append(weakref.ref(columns))
+        return columns
+
+    monkeypatch.setattr(batch_source, "BatchColumns", observed)
+    gc.disable()
+    try:
+        scan_of(BlockCache(0), [batch_at(0)], query="user=u*", counts=BY_LEVEL)
+        assert [reference() for reference in references] == [None]
+    finally:
+        gc.enable()
+
+
+async def test_the_scans_of_one_row_group_read_and_parse_it_once(tmp_path, work, monkeypatch):
+    log = SealedLog(tmp_path, [batch_at(0, per_batch=9000)], group_bytes=1 << 22)
+    reads = Counter()
+    read_groups = SealedFile.read_groups
+
+    def counting(file, groups, names):
+        reads.update(names)
+        return read_groups(file, groups, names)
+
+    monkeypatch.setattr(SealedFile, "read_groups", counting)
+    work.clear()
+    assert len((await log.search(count={"fields": ["user"]})).counts) == 9000
+    assert len(log.scans) > 1
+    assert (reads["value"], work["parsed"]) == (1, 9000)
