@@ -34,11 +34,9 @@ _ESCAPE_OR_COLOUR = re.compile(f"{COLON_OR_ESCAPE.pattern}|#033".encode())
 _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decode
 
 
-def decode_objects(
-    values: Sequence[bytes], *, as_dicts: bool = False
-) -> tuple[JsonObjects, NDArray[np.intp]]:
+def decode_objects(values: Sequence[bytes]) -> tuple[JsonObjects, NDArray[np.intp]]:
     """Return the objects that are certainly right, and the indexes of their lines."""
-    objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
+    objects, failed = _as_structs(values) or _as_dicts(values)
     objects = objects.without(failed)
     indexes = np.delete(np.arange(len(values)), list(failed))
     if failed:
