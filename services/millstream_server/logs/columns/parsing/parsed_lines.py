@@ -128,7 +128,7 @@ class ParsedLines:
         is_implied = np.zeros(len(self), bool)
         for depth, groups in enumerate(self.layers.depths):
             for group in groups:
-                for rows in map(inputs.add, _layer_places(group, field)):
+                for rows in map(inputs.add, layer_places(group, field)):
                     chains[rows] = self._chains[rows]
                     has_own_member[rows] |= depth == 0 and group.format is JSON
                     is_implied[rows] |= not group.spells_names
@@ -168,7 +168,8 @@ def is_json(group: LayerGroup) -> bool:
     return group.format is JSON or isinstance(group.format, JsonFormat)
 
 
-def _layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:
+def layer_places(group: LayerGroup, field: LineField) -> Iterator[Place]:
+    """Yield the places in some layers on which the cells of a field depend."""
     is_level = field.name == LEVEL.name
     names: Iterable[str] = (*field.names, *CODED_LEVELS) if is_level else field.names
     for _, inputs in group.members.places(list(dict.fromkeys(names))):

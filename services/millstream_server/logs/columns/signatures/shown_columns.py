@@ -30,7 +30,7 @@ from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
 from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.parsing.members.flat import MISSING
-from millstream_server.logs.columns.parsing.parsed_lines import _layer_places
+from millstream_server.logs.columns.parsing.parsed_lines import layer_places
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.signatures.outlines import outlines_of
 from millstream_server.logs.columns.table import Integers, group_rows
@@ -200,7 +200,7 @@ def _level_keys(group: LayerGroup) -> Iterator[Integers]:
     has_message = mask_of(group.inner)
     yield has_message.view(np.int8)
     yield containing(np.where(has_message, group.inner, "").tolist(), FIELD_SIGNS).view(np.int8)
-    for _, inputs, indexes in _layer_places(group, LEVEL):
+    for _, inputs, indexes in layer_places(group, LEVEL):
         own = inputs if indexes is None else map(inputs.__getitem__, indexes.tolist())
         codes, _ = numbered(own, len(group.rows))
         yield codes

@@ -32,7 +32,7 @@ def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
     # In logfmt, single quotes are part of a value.
     needs_parser = tokens.is_unsure_row.copy()
     needs_parser[names.rows[tokens.is_token & tokens.is_single_quoted]] = True
-    group = with_messages(LOGFMT, rows[indexes], _ExactPairs(names, tokens))
+    group = with_messages(LOGFMT, rows[indexes], ExactPairs(names, tokens))
     has_message = mask_of(group.inner) & ~needs_parser
     if has_message.any():
         yield group.only(has_message)
@@ -40,25 +40,27 @@ def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
     yield from groups_of(rows[others], list(map(logfmt_layer, texts.take(others).items)))
 
 
-class _ExactPairs(FlatMembers):
+class ExactPairs(FlatMembers):
     """The values of logfmt. A repeated name has an input that equals no other."""
 
     def __init__(self, names: PairNames, tokens: PairTokens) -> None:
-        self._names = names
-        self._tokens = tokens
-        self._is_escaped = tokens.is_double_quoted & tokens.containing("\\")
+        self.names = names
+        self.tokens = tokens
+        self.is_escaped = tokens.is_double_quoted & tokens.containing("\\")
 
     @property
     def keys(self) -> Set[str]:
-        return self._names.names
+        """The names before the equals signs."""
+        return self.names.names
 
     def values(self, key: str) -> Sequence[object]:
-        names = self._names
-        tokens = self._tokens
+        """Return the value of a name in each text, or ``MISSING``."""
+        names = self.names
+        tokens = self.tokens
         signs = names.signs_of(key)
         signs = signs[tokens.is_token[signs]]
         found = objects_of(names.texts.slices(tokens.starts[signs], tokens.ends[signs]), len(signs))
-        escaped = np.flatnonzero(self._is_escaped[signs])
+        escaped = np.flatnonzero(self.is_escaped[signs])
         found[escaped] = objects_of(map(unescaped, found[escaped]), len(escaped))
         rows = names.rows[signs]
         values = objects_of(repeat(MISSING), len(names.texts))

@@ -43,15 +43,16 @@ class PairNames:
     @property
     def names(self) -> Set[str]:
         """The names before the signs."""
-        return self._numbered[1].keys()
+        return self.numbered[1].keys()
 
     def signs_of(self, name: str) -> Integers:
         """Return the indexes of the signs after one of ``names``."""
-        codes, numbers = self._numbered
+        codes, numbers = self.numbered
         return np.flatnonzero(codes == numbers[name])
 
     @cached_property
-    def _numbered(self) -> tuple[Integers, dict[str, int]]:
+    def numbered(self) -> tuple[Integers, dict[str, int]]:
+        """A code for the name before each sign, and the code of each name."""
         codes, distinct = slice_codes(self.texts.codes.data, self.name_starts, self.signs)
         names = [name.decode("latin-1") for name in listed(distinct, b"")]
         numbers = {name: code for code, name in enumerate(names) if name and name.isascii()}

@@ -45,43 +45,44 @@ class TextPairs:
     def __init__(self, rows: Integers, texts: Sequence[str]) -> None:
         """``rows`` has the row of each text."""
         candidates = np.flatnonzero(containing(texts, ("=", _JSON_START)))
-        self._rows = rows[candidates]
+        #: The row of each text that may have pairs. The indexes of texts refer to this array.
+        self.rows = rows[candidates]
         self._texts = Texts(texts).take(candidates)
-        self._names = PairNames(self._texts)
+        self.pair_names = PairNames(self._texts)
 
     @property
     def names(self) -> Set[str]:
         """The names that the texts spell before an equals sign."""
-        return self._names.names
+        return self.pair_names.names
 
     def places(self, names: Sequence[str]) -> Iterator[Place]:
         """Yield the places at which the pairs or the readings may have one of these names."""
-        if not len(self._rows):
+        if not len(self.rows):
             return
-        unsure, parsed = self._unsure
-        yield from _parsed_places(self._rows[unsure], parsed, names)
-        spelled = {name: self._names.signs_of(name) for name in names if name in self.names}
+        unsure, parsed = self.unsure
+        yield from _parsed_places(self.rows[unsure], parsed, names)
+        spelled = {name: self.pair_names.signs_of(name) for name in names if name in self.names}
         if not spelled:
             return
         signs = np.concatenate(list(spelled.values()))
-        is_decided = np.ones(len(self._rows), bool)
+        is_decided = np.ones(len(self.rows), bool)
         is_decided[unsure] = False
-        others = np.unique(self._names.rows[signs[self._pieces.is_unsure[signs]]])
+        others = np.unique(self.pair_names.rows[signs[self.pieces.is_unsure[signs]]])
         others = others[is_decided[others]]
-        yield from _parsed_places(self._rows[others], self._parsed(others), names)
+        yield from _parsed_places(self.rows[others], self.parsed(others), names)
         is_decided[others] = False
         for own in spelled.values():
-            yield from self._places_at(own[is_decided[self._names.rows[own]]])
+            yield from self._places_at(own[is_decided[self.pair_names.rows[own]]])
 
     def _places_at(self, signs: Integers) -> Iterator[Place]:
         """Yield the values after some signs: first the pairs, and then the readings."""
-        tokens = self._tokens
-        pieces = self._pieces
+        tokens = self.tokens
+        pieces = self.pieces
         signs = signs[pieces.is_piece[signs]]
         is_bare = ~tokens.is_quoted[tokens.owners[signs]]
-        starts = self._names.signs[signs] + 1 + ~is_bare
+        starts = self.pair_names.signs[signs] + 1 + ~is_bare
         values = objects_of(self._texts.slices(starts, pieces.ends[signs]), len(signs))
-        values[is_bare] = _trimmed(values[is_bare].tolist())
+        values[is_bare] = trimmed_values(values[is_bare].tolist())
         in_url = pieces.in_url[signs]
         yield from self._by_occurrence(signs[~in_url], values[~in_url])
 
@@ -98,37 +99,39 @@ class TextPairs:
 
     def _by_occurrence(self, signs: Integers, values: Objects) -> Iterator[Place]:
         """Yield a place for the first value in each text, one for the second, and so on."""
-        rows = self._names.rows[signs]
-        yield from Place.by_occurrence(self._rows[rows], occurrence_numbers(rows), values)
+        rows = self.pair_names.rows[signs]
+        yield from Place.by_occurrence(self.rows[rows], occurrence_numbers(rows), values)
 
     @cached_property
-    def _tokens(self) -> PairTokens:
-        return PairTokens(self._names)
+    def tokens(self) -> PairTokens:
+        """The values after the equals signs."""
+        return PairTokens(self.pair_names)
 
     @cached_property
-    def _pieces(self) -> "_TokenPieces":
-        return _TokenPieces(self._names, self._tokens)
+    def pieces(self) -> "TokenPieces":
+        """The pieces of the tokens."""
+        return TokenPieces(self.pair_names, self.tokens)
 
     @cached_property
-    def _unsure(self) -> tuple[Integers, list[JsonObjects]]:
+    def unsure(self) -> tuple[Integers, list[JsonObjects]]:
         """The indexes of the texts that the parser must read for every name, and its results."""
         is_unsure = containing(self._texts.items, (_JSON_START, _UNICODE_ESCAPE))
         if "\\" in self._texts.joined:
             # Resolving an escape can change the name of a pair within a quoted value.
-            tokens = self._tokens
+            tokens = self.tokens
             is_escaped = tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")
-            is_unsure[self._names.rows[is_escaped & tokens.containing("=")]] = True
+            is_unsure[self.pair_names.rows[is_escaped & tokens.containing("=")]] = True
             is_unsure |= tokens.is_unsure_row
         indexes = np.flatnonzero(is_unsure)
-        return indexes, self._parsed(indexes)
+        return indexes, self.parsed(indexes)
 
-    def _parsed(self, indexes: Integers) -> list[JsonObjects]:
+    def parsed(self, indexes: Integers) -> list[JsonObjects]:
         """Return the pairs and the readings of some texts."""
         results = map(parse_pairs, self._texts.take(indexes).items)
         return list(map(JsonObjects, zip(*results, strict=True)))
 
 
-class _TokenPieces:
+class TokenPieces:
     """Divides tokens such as ``a=1,b=2``. Each array has an element for each equals sign."""
 
     def __init__(self, names: PairNames, tokens: PairTokens) -> None:
@@ -163,7 +166,7 @@ def _parsed_places(
             yield Place(rows, inputs)
 
 
-def _trimmed(values: list[str]) -> Objects:
+def trimmed_values(values: list[str]) -> Objects:
     """Return ``trimmed`` for each value. Most values simply lose their final punctuation."""
     stripped = list(map(str.rstrip, values, repeat(PUNCTUATION)))
     results = objects_of(stripped, len(values))

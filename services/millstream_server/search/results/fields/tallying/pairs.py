@@ -7,9 +7,9 @@ import numpy as np
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
-from millstream_server.logs.columns.parsing.layers.logfmt import _ExactPairs
+from millstream_server.logs.columns.parsing.layers.logfmt import ExactPairs
 from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames
-from millstream_server.logs.columns.parsing.members.pairs import TextPairs, _trimmed
+from millstream_server.logs.columns.parsing.members.pairs import TextPairs, trimmed_values
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.formats.pairs import unescaped
 from millstream_server.search.results.fields.tallying.flattening import FlatValues
@@ -25,32 +25,32 @@ from millstream_server.search.results.fields.tallying.members import (
 def logfmt_members(part: Part, group: LayerGroup) -> MixedMembers:
     """Return the fields of layers that the bulk parser has recognized as logfmt."""
     pairs = group.members
-    assert isinstance(pairs, _ExactPairs)
-    names = pairs._names
-    tokens = pairs._tokens
+    assert isinstance(pairs, ExactPairs)
+    names = pairs.names
+    tokens = pairs.tokens
     text_rows = np.full(len(names.texts), -1)
     text_rows[group.indexes] = group.rows
     signs = np.flatnonzero(tokens.is_token & (text_rows[names.rows] >= 0))
     values = as_objects(names.texts.slices(tokens.starts[signs], tokens.ends[signs]))
-    escaped = np.flatnonzero(pairs._is_escaped[signs])
+    escaped = np.flatnonzero(pairs.is_escaped[signs])
     values[escaped] = objects_of(map(unescaped, values[escaped]), len(escaped))
     return _members(part, names, text_rows, signs, values)
 
 
 def add_pairs(found: FlatValues, pairs: TextPairs, is_wanted: Mask) -> None:
     """Add the pairs and the readings of the wanted rows."""
-    text_rows = pairs._rows
+    text_rows = pairs.rows
     if not len(text_rows):
         return
-    names = pairs._names
-    unsure, parsed = pairs._unsure
+    names = pairs.pair_names
+    unsure, parsed = pairs.unsure
     is_decided = is_wanted[text_rows]
     is_decided[unsure] = False
     results = [(unsure, parsed)]
     if len(names.signs):
-        others = np.unique(names.rows[pairs._pieces.is_unsure])
+        others = np.unique(names.rows[pairs.pieces.is_unsure])
         others = others[is_decided[others]]
-        results.append((others, pairs._parsed(others)))
+        results.append((others, pairs.parsed(others)))
         is_decided[others] = False
         found.mixed += _decided_pairs(pairs, is_decided)
     for indexes, fields in results:
@@ -61,26 +61,26 @@ def add_pairs(found: FlatValues, pairs: TextPairs, is_wanted: Mask) -> None:
 
 
 def _decided_pairs(pairs: TextPairs, is_decided: Mask) -> Iterator[MixedMembers]:
-    names = pairs._names
-    tokens = pairs._tokens
-    pieces = pairs._pieces
+    names = pairs.pair_names
+    tokens = pairs.tokens
+    pieces = pairs.pieces
     signs = np.flatnonzero(pieces.is_piece & is_decided[names.rows])
     is_bare = ~tokens.is_quoted[tokens.owners[signs]]
     values = as_objects(names.texts.slices(names.signs[signs] + 1 + ~is_bare, pieces.ends[signs]))
-    values[is_bare] = _trimmed(values[is_bare].tolist())
+    values[is_bare] = trimmed_values(values[is_bare].tolist())
     in_url = pieces.in_url[signs]
-    yield _members(PAIRS, names, pairs._rows, signs[~in_url], values[~in_url])
-    yield _members(READINGS, names, pairs._rows, signs[in_url], values[in_url])
+    yield _members(PAIRS, names, pairs.rows, signs[~in_url], values[~in_url])
+    yield _members(READINGS, names, pairs.rows, signs[in_url], values[in_url])
     # A token is also read as it was written, but that never counts beside a pair.
     whole = signs[in_url & tokens.is_token[signs]]
     written = as_objects(names.texts.slices(tokens.starts[whole], tokens.ends[whole]))
-    yield _members(READINGS, names, pairs._rows, whole, written)
+    yield _members(READINGS, names, pairs.rows, whole, written)
 
 
 def _members(
     part: Part, names: PairNames, text_rows: Integers, signs: Integers, values: Objects
 ) -> MixedMembers:
-    codes, numbers = names._numbered
+    codes, numbers = names.numbered
     texts = np.full(int(codes.max()) + 1, "", object)
     texts[list(numbers.values())] = as_objects(list(numbers))
     return MixedMembers(part, text_rows[names.rows[signs]], codes[signs], texts.tolist(), values)
