@@ -49,7 +49,8 @@ class RowFilter:
 
     def matches(self, rows: SelectedRows) -> Matches:
         """Run all stages."""
-        return self.verify(self.decide(self.screen(rows)))
+        rows = self.screen(rows)
+        return self.verify(self.decide(rows)) if self.is_open(rows).any() else Matches(rows)
 
     def screen(self, rows: SelectedRows) -> SelectedRows:
         """Return the rows that neither the stored fields nor the prefilter exclude."""

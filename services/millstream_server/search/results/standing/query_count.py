@@ -102,14 +102,7 @@ class QueryCount:
         hits, last_offset = self._row_filter.matches(rows)
         if last_offset is not None:
             self._stop_at(last_offset)
-        is_old = shared.old_lines.among(hits)
-        if is_old.any():
-            hits = hits.take(~is_old)
-            self._warn(
-                f"Some lines of {self._topic} do not count, because their own time is more than "
-                f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
-                "imported, check the clock and the time zone of their source."
-            )
+        hits = self._recent(hits, shared.old_lines) if len(hits) else hits
         if len(hits):
             self._count(hits, shared)
         if context.too_deep_offset is not None:
@@ -117,6 +110,16 @@ class QueryCount:
                 f"Some lines of {self._topic} were searched as plain text, because they are nested "
                 f"more than {DEPTH_MAX:,} levels deep."
             )
+
+    def _recent(self, hits: SelectedRows, old_lines: OldLines) -> SelectedRows:
+        is_old = old_lines.among(hits)
+        if is_old.any():
+            self._warn(
+                f"Some lines of {self._topic} do not count, because their own time is more than "
+                f"{AGE_MINUTES_MAX} minutes before their record's timestamp. Unless they were "
+                "imported, check the clock and the time zone of their source."
+            )
+        return hits.take(~is_old)
 
     def _count(self, hits: SelectedRows, shared: SharedWork) -> None:
         """Count the hits of a block, and add their tallies to the result."""
