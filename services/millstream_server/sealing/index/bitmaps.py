@@ -53,7 +53,8 @@ def build_bitmap(texts: Iterable[bytes | None], compressed_bytes: int | None = N
     has_escapes = bool(decoded)
     if not data.isascii():
         # Folding is slow, so it is limited to the texts that need it.
-        others = BOUNDARY.join(filterfalse(bytes.isascii, present))
+        non_ascii: Iterable[bytes] = filterfalse(bytes.isascii, present)
+        others = BOUNDARY.join(non_ascii)
         has_escapes |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
     windows = distinct_windows(BOUNDARY.join([_without_repetitions(data), *map(folded, decoded)]))

@@ -69,7 +69,7 @@ class RecordRows(NamedTuple):
 
     def sizes(self) -> Numbers:
         """Estimate the size of each record in an uncompressed batch."""
-        sizes = self._sizes_without_headers() + self.headers.sizes(_ITEM_BYTES)
+        sizes: Numbers = self._sizes_without_headers() + self.headers.sizes(_ITEM_BYTES)
         return np.maximum(sizes, _RECORD_BYTES_MIN)
 
     def weights(self) -> Numbers:

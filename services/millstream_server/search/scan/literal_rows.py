@@ -117,4 +117,5 @@ def _in_short_items(literals: LiteralSet, columns: Sequence[Strings]) -> Mask:
 
 def _items_at(bounds: Integers, positions: Sequence[int]) -> Integers:
     """Return the item at each position. The positions count from the first bound."""
-    return bounds.searchsorted(np.array(positions) + bounds[0], "right") - 1
+    ends: Integers = bounds.searchsorted(np.array(positions) + bounds[0], "right")
+    return ends - 1

@@ -19,6 +19,7 @@ from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.members.entries import ObjectEntries, numbered
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.logs.patterns.signatures import (
     OUTLINE_DEPTH_MAX,
@@ -35,7 +36,7 @@ def outlines_of(group: LayerGroup) -> Objects:
     parents = objects_of(repeat(""), len(objects))
     # The texts for the members, and the index of the layer of each.
     texts = []
-    text_indexes = []
+    text_indexes: list[Integers] = []
     for depth in range(OUTLINE_DEPTH_MAX):
         entries = ObjectEntries.of(objects.tolist())
         keys = objects_of(entries.keys, len(entries.keys))[entries.key_codes]

@@ -183,7 +183,7 @@ def _kinds(inputs: Objects) -> Integers:
 
 def _layer_keys(chains: LayerChains, may_hide_layers: Mask) -> Iterator[Integers]:
     """Yield columns in which lines are equal only if they show the same layers."""
-    columns: dict[object, Integers] = defaultdict(partial(np.zeros, len(may_hide_layers), np.intp))
+    columns: dict[object, Integers] = defaultdict(lambda: np.zeros(len(may_hide_layers), np.intp))
     for depth, groups in enumerate(chains.depths):
         for group_number, group in enumerate(groups, 1):
             columns[depth][group.rows] = group_number

@@ -13,7 +13,6 @@ import numpy as np
 from millstream_server.logs.columns.cells import Cell, Mask
 from millstream_server.logs.columns.origins import LineOrigin, RowOrigins, with_labels
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS
@@ -36,11 +35,10 @@ class StreamCount(NamedTuple):
     size_bytes: int
 
 
-def streams_in(lines: RawLines) -> tuple[list[StreamCount], Mask]:
+def streams_in(lines: ParsedLines) -> tuple[list[StreamCount], Mask]:
     """Return ``count_streams`` for lines that have no columns yet."""
-    parsed = ParsedLines(lines)
-    table = parsed.table(STANDARD_FIELDS)
-    return count_streams(table, parsed.origins, lines.sizes, np.ones(len(lines), bool))
+    table = lines.table(STANDARD_FIELDS)
+    return count_streams(table, lines.origins, lines.raw.sizes, np.ones(len(lines), bool))
 
 
 def count_streams(

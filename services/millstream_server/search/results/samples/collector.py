@@ -148,9 +148,9 @@ class _BulkSampleCollector(_SampleCollector):
         rows = rows.nearest(_BULK_ROWS_MAX)
         samples = BulkSamples(rows, self._node, self._grouping, self._pipeline, self._windows)
         groups, fitting_count = self._fitting_groups(rows, samples)
-        count = self._add_lines(rows, samples.needs_line & _nearest(rows, fitting_count))
+        count = self._add_lines(rows, samples.needs_line & rows.is_nearest(fitting_count))
         count = min(count, fitting_count)
-        is_taken = _nearest(rows, count)
+        is_taken = rows.is_nearest(count)
         for labels, span, indexes in groups:
             taken = indexes if count == len(rows) else indexes[is_taken[indexes]]
             if len(taken):
@@ -218,12 +218,6 @@ class _CountedSampleCollector(_SampleCollector, GroupCollector):
             for name in self._grouping.names
             if (text := self._topic if name == TOPIC else next(texts))
         )
-
-
-def _nearest(rows: SelectedRows, count: int) -> Mask:
-    """Return the rows of ``rows.nearest(count)``."""
-    is_near = np.arange(len(rows)) < count
-    return is_near[::-1] if rows.context.backwards else is_near
 
 
 @lru_cache(maxsize=64)

@@ -8,13 +8,11 @@ values.
 from collections.abc import Iterable, Mapping
 from functools import cache
 from hashlib import blake2b
-from itertools import compress
 from typing import NamedTuple
 
 from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import TOPIC, stream_labels
 from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
@@ -22,11 +20,12 @@ from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
 from millstream_server.search.scan.collectors import LineCollector
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.storage.batches.kafka_records import Fields
 
-# Lines are decoded together in blocks of up to these sizes.
-_BLOCK_LINES = 1024
-_BLOCK_BYTES = 256 * 1024
+# A portion may have a stream for each line, and their items must fit into a response.
+_PORTION_LINES = 4096
+_PORTION_BYTES = 512 * 1024
 # A scan stops at this size of its items, because the broker decodes them on its event loop.
 _CHARACTERS_MAX = 512 * 1024
 
@@ -49,8 +48,6 @@ class StreamCollector(LineCollector):
         self._label = request.streams.label
         self._topic = {TOPIC: request.topic}
         self._selector = [(each.name, cache(acceptor_for(each))) for each in term.query.matchers]
-        self._block: list[Fields] = []
-        self._block_bytes = 0
         self._items: set[str] = set()
         self._characters = 0
         self._lines = 0
@@ -58,27 +55,20 @@ class StreamCollector(LineCollector):
         if not term.query.stages:
             self.stream_sink = self._try_add
 
-    def add(
-        self,
-        sort_ms: int,
-        time_ms: int,
-        offset: int,
-        epoch: int,
-        fields: Fields,
-        line: ParsedLine | None,
-    ) -> None:
-        """Take a record that matches."""
-        self._block.append(fields)
-        _, _, _, value, headers = fields
-        self._block_bytes += len(value or b"")
-        for name, content in headers:
-            self._block_bytes += len(name) + len(content or b"")
-        if len(self._block) >= _BLOCK_LINES or self._block_bytes >= _BLOCK_BYTES:
-            self._add_block()
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Take the nearest portion of the rows that match."""
+        part = rows.nearest(_PORTION_LINES)
+        raw = part.lines.raw
+        sizes = raw.sizes + raw.headers.sizes(0)
+        totals = (sizes[::-1] if rows.context.backwards else sizes).cumsum()
+        part = part.nearest(1 + int(totals.searchsorted(_PORTION_BYTES)))
+        streams, left = streams_in(part.lines)
+        records = map(part.record, part.one_by_one(left))
+        self._keep(self._new_in([*streams, *map(_stream_of, records)]))
+        return len(part)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the items into a response."""
-        self._add_block()
         if self._lines:
             response.streams.items.extend(sorted(self._items))
             response.streams.lines = self._lines
@@ -90,17 +80,6 @@ class StreamCollector(LineCollector):
         if fits:
             self._keep(new)
         return fits
-
-    def _add_block(self) -> None:
-        block = self._block
-        if not block:
-            return
-        self._block = []
-        self._block_bytes = 0
-        values = [value for _, _, _, value, _ in block]
-        headers = [own for _, _, _, _, own in block]
-        streams, left = streams_in(RawLines.of(values, headers if any(headers) else None))
-        self._keep(self._new_in([*streams, *map(_stream_of, compress(block, left))]))
 
     def _new_in(self, streams: Iterable[StreamCount]) -> _NewStreams:
         items: set[str] = set()

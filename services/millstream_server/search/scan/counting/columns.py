@@ -27,19 +27,6 @@ from millstream_server.search.statistics.columns import partials_of
 from millstream_server.search.statistics.partial import PartialStatistics, plan_for
 
 
-def count_rows(
-    table: FieldTable,
-    wanted: Mask,
-    sort_ms: Integers | None,
-    query: Term | None,
-    count: SearchCounting,
-) -> tuple[GroupCounts, Mask]:
-    """Count the wanted rows that match. Also returns the rows that were left out because their
-    lines must be parsed. Only a count with an interval needs ``sort_ms``."""
-    countable, possible = countable_rows(table, wanted, query, count)
-    return groups_of(table, countable, sort_ms, None, count), possible & ~countable
-
-
 def count_summaries(
     summaries: CountSummaries,
     wanted: Mask,

@@ -101,7 +101,7 @@ def test_sealed_labels_equal_those_of_the_lines(seed):
     expected = totals([], lines, range(120))
     found, unknown = segment.stream_summaries().of(range(len(segment.groups)))
     assert (totals(found, lines, []), unknown) == (expected, [])
-    found, left = streams_in(lines.raw())
+    found, left = streams_in(lines.parsed())
     assert totals(found, lines, np.flatnonzero(left)) == expected
 
 

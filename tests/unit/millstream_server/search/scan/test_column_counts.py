@@ -22,7 +22,11 @@ from millstream_server.search.results.counts.collector import CountCollector
 from millstream_server.search.scan import row_counts, selected_rows
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
-from millstream_server.search.scan.counting.columns import count_rows, count_summaries
+from millstream_server.search.scan.counting.columns import (
+    count_summaries,
+    countable_rows,
+    groups_of,
+)
 from millstream_server.search.scan.scan import scan
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.odd_lines import FIELDS, Records, extract, odd_lines, odd_query
@@ -86,7 +90,9 @@ def test_columns_decide_and_count_rows_as_the_parser_does(seed):
         certain, possible = query.decide(table)
         assert ((certain <= matches) & (matches <= possible)).all(), text
         query, wanted = random.choice((query, None)), np.arange(60) >= random.randrange(61)
-        groups, left = count_rows(table, wanted, np.array(times_ms), query, count)
+        countable, possible = countable_rows(table, wanted, query, count)
+        groups = groups_of(table, countable, np.array(times_ms), None, count)
+        left = possible & ~countable
         done = [rows[row] for row in np.flatnonzero(wanted & ~left)]
         assert groups == counted_singly(done, query, count), text
 
