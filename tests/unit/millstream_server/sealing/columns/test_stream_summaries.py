@@ -16,7 +16,10 @@ from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet import derived
 from millstream_server.sealing.parquet.reader import LruCache
 from millstream_server.sealing.worker import row_output
+from millstream_server.search.scan.block_cache import BlockCache
+from millstream_server.search.scan.sealed.block import SealedBlock
 from millstream_server.search.scan.sealed.segment import SearchedSegment
+from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from tests.fakes.odd_lines import Records, extract, odd_lines
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk
 
@@ -83,7 +86,9 @@ def check_segment(segment, lines):
             for span, certain, possible in zip(spans, *verdict, strict=True):
                 matches = [value == expected[0] for value in expected[span]]
                 assert certain <= all(matches) <= any(matches) <= possible
-    assert segment.loki_nanos(groups, "logs", 3).tolist() == [
+    block = SealedBlock(segment, groups, "logs", BlockCache())
+    context = ScanContext("logs", 3, backwards=False, is_late=bool)
+    assert SelectedRows(block, rows, context).loki_nanos.tolist() == [
         streams.loki_nanos(value, headers, NOW_MS, ("logs", 3, offset))
         for offset, (value, headers) in enumerate(zip(*lines, strict=True))
     ]
