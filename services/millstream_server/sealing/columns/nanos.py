@@ -137,7 +137,7 @@ def _uniform_times_ns(times: list[str]) -> Integers | None:
     each hour and zone, and the others follow from their digits."""
     try:
         joined = "\n".join([*times, ""]).encode()
-    except TypeError:
+    except (TypeError, UnicodeEncodeError):  # A time is no text, or has a lone surrogate.
         return None
     zeroed = stringzilla.translate(joined, _ZERO_DIGITS)
     width = len(joined) // len(times)
