@@ -88,7 +88,7 @@ async def test_lists_have_exactly_the_selected_streams(
     context = context_of(logs[tier])
     if stops_early:
         monkeypatch.setattr(collector, "_CHARACTERS_MAX", 600)
-        monkeypatch.setattr(collector, "_BLOCK_LINES", 16)
+        monkeypatch.setattr(collector, "_PORTION_LINES", 16)
         monkeypatch.setattr(logs[tier], "is_late", cycle([False] * 30 + [True]).__next__)
     borders = (0, COUNT) if stops_early else (201, 555)
     for text, accepts in SELECTORS.items():
