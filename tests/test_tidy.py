@@ -42,6 +42,9 @@ BINARY_OR_GENERATED = {
     ".db",
     ".msgpack",
     ".segment",
+    ".outline",
+    ".parquet",
+    ".search",
     ".png",
     ".json",
     ".gz",
@@ -210,7 +213,7 @@ def test_every_make_target_is_listed_with_a_description() -> None:
 def test_make_lists_the_names_and_fails_if_the_name_is_missing_or_unknown() -> None:
     for done in (make("bench"), make("bench", "NAME=unknown")):
         assert done.returncode != 0
-        assert re.search(r"search .*\n +MEGABYTES", done.stdout)
+        assert re.search(r"search .*\n +CORPUS .*MEGABYTES", done.stdout)
 
 
 def test_make_targets_that_are_named_exist() -> None:
