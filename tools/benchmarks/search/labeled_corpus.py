@@ -1,4 +1,4 @@
-"""What the benchmark needs from a corpus of lines with labels, and the searches that suit any."""
+"""The interface of a corpus of lines with labels, and the searches that suit any such corpus."""
 
 import heapq
 from collections import Counter

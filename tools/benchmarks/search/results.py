@@ -23,7 +23,7 @@ _PATTERNS_MAX = 1000
 
 
 class Result(Protocol):
-    """What a search returns about the matching lines."""
+    """A kind of search result, such as hits or counts, and how each store is asked for it."""
 
     def from_millstream(self, topics: str, query: str, **options: Any) -> Answer:
         """Search with the SDK."""

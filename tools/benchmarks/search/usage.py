@@ -15,7 +15,7 @@ _SEALING_PACKAGE = "millstream_server.sealing"
 
 
 class ServerUsage:
-    """What a server has used since the sampling began."""
+    """The CPU time and memory that a server has used since the sampling began."""
 
     def __init__(self, pid: int) -> None:
         self._pid = pid
