@@ -742,7 +742,7 @@ class CountOptions(_message.Message):
     GROUPS_MAX_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
     groups_max: _builtins.int
-    """Stop scanning at this many groups."""
+    """Stop scanning at this many groups. A leader may return ten times as many if they have short values and no statistics."""
     @_builtins.property
     def counting(self) -> _search_service_pb2.SearchCounting:
         """The groups and their statistics."""
@@ -855,6 +855,68 @@ class ScannedCounts(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ScannedCounts: _TypeAlias = ScannedCounts  # noqa: Y015
+
+@_typing.final
+class ScannedCountColumns(_message.Message):
+    """Another way to decode `ScannedCounts`, which is never sent. A parser merges all occurrences of a single message, so the members of
+    the groups arrive as columns.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def groups(self) -> Global___CountColumns:
+        """All of `ScannedCounts.groups`."""
+
+    def __init__(
+        self,
+        *,
+        groups: Global___CountColumns | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScannedCountColumns: _TypeAlias = ScannedCountColumns  # noqa: Y015
+
+@_typing.final
+class CountColumns(_message.Message):
+    """The members of several `SearchCount` messages, under the same numbers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VALUES_FIELD_NUMBER: _builtins.int
+    BUCKET_STARTS_MS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The values of the first group, then those of the second, and so on."""
+
+    @_builtins.property
+    def bucket_starts_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Empty in a count without an interval."""
+
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """One for each group, because no group is empty."""
+
+    def __init__(
+        self,
+        *,
+        values: _abc.Iterable[_builtins.str] | None = ...,
+        bucket_starts_ms: _abc.Iterable[_builtins.int] | None = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket_starts_ms", b"bucket_starts_ms", "counts", b"counts", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountColumns: _TypeAlias = CountColumns  # noqa: Y015
 
 @_typing.final
 class ValueUsage(_message.Message):

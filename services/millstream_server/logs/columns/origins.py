@@ -101,7 +101,7 @@ class RowOrigins(NamedTuple):
 
 
 class PushedSets(NamedTuple):
-    """What the reserved header says about each set of headers."""
+    """The content of the reserved header in each set of headers."""
 
     is_pushed: Mask
     #: The number of headers before the metadata.

@@ -4,7 +4,7 @@ The cells of the counted fields group most rows. Only a row with an irregular ce
 array, goes to the collector's ``add``.
 
 The limits apply before the work. In a count by client address, for example, one call takes only
-the rows up to the 2,500th distinct address, and the scan then sees whether the collector is full.
+the rows up to the 25,000th distinct address, and the scan then sees whether the collector is full.
 """
 
 from typing import NamedTuple, Protocol
@@ -13,6 +13,7 @@ import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.table import Integers
+from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.scan.counting.columns import GroupedRows, at_borders
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.selected_rows import SelectedRows
@@ -53,8 +54,9 @@ def counted_fields(count: SearchCounting) -> CountedFields:
     return CountedFields([*count.fields, *plan.fields], set(plan.fields) - as_cells)
 
 
-def count_matches(collector: CountSink, rows: SelectedRows) -> int:
-    """Count the nearest rows that fit into the limits, and return their number."""
+def count_matches(collector: CountSink, rows: SelectedRows, short_label_factor: int = 1) -> int:
+    """Count the nearest rows that fit into the limits, and return their number. If their labels are
+    short, the limit for the groups grows by up to the factor."""
     count = collector.counting
     input_count = len(plan_for(*count.statistics).inputs)
     if input_count:
@@ -67,6 +69,9 @@ def count_matches(collector: CountSink, rows: SelectedRows) -> int:
     times_ms = _bucket_times(collector, rows) if count.interval_ms else None
     grouped = GroupedRows(table, np.flatnonzero(~is_irregular), times_ms, count)
     groups_max = max(1, min(_GROUPS_MAX, _LABELS_MAX // max(1, len(count.fields) + input_count)))
+    if grouped.group_count > groups_max and short_label_factor > 1:
+        shortness = ABBREVIATION_LENGTH // max(1, grouped.label_length_max)
+        groups_max *= max(1, min(shortness, short_label_factor))
     taken_count = _count_within(grouped, groups_max, rows)
     for index in rows.one_by_one(is_irregular):
         if rows.count_through(index) > taken_count:

@@ -4,6 +4,8 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.terms import Term
+from millstream_server.search.language.values import ABBREVIATION_LENGTH
+from millstream_server.search.results.counts.scanned_groups import write_groups
 from millstream_server.search.scan.collectors import GroupCollector
 from millstream_server.search.scan.counting.counter import (
     GroupCounter,
@@ -11,6 +13,8 @@ from millstream_server.search.scan.counting.counter import (
     LineLimits,
     bucket_start_ms,
 )
+from millstream_server.search.scan.row_counts import count_matches
+from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage
 from millstream_server.storage.batches.kafka_records import Fields
@@ -19,6 +23,8 @@ from millstream_server.storage.batches.kafka_records import Fields
 _VALUES_PER_LINE_MAX = 10_000
 _ADDITIONS_PER_LINE_MAX = 100_000
 _PARTIAL_BYTES_MAX = 8 << 20
+# A scan takes up to this many times ``groups_max`` if they have short labels and no statistics.
+_SMALL_GROUPS_FACTOR = 10
 
 
 class CountCollector(GroupCollector):
@@ -29,13 +35,22 @@ class CountCollector(GroupCollector):
         self.counting = counting = request.counts.counting
         self._interval_ms = counting.interval_ms
         self._origin_ms = counting.origin_ms
-        self._groups_max = request.counts.groups_max
+        self._factor = 1 if counting.statistics else _SMALL_GROUPS_FACTOR
+        self._groups_max = self._factor * request.counts.groups_max
+        # The labels of ``groups_max`` groups can have this length.
+        self._label_length_max = (
+            ABBREVIATION_LENGTH * request.counts.groups_max * max(1, len(counting.fields))
+        )
         fields = [LineField(name) for name in counting.fields]
         plan = plan_for(*counting.statistics)
         width = len(fields) + len(plan.inputs)
         limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)
         self._counter = GroupCounter(fields, plan, limits, request.counts.series)
         self.needs_lines = width > 0
+
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Count rows by their cells. Only those with irregular cells go to ``add``."""
+        return count_matches(self, rows, short_label_factor=self._factor)
 
     def add(
         self,
@@ -53,23 +68,26 @@ class CountCollector(GroupCollector):
             counter.counts[bucket_ms, ()] += 1
         else:
             counter.add_line(bucket_ms, offset, line)
-        # This repeats the test in `add_groups`, to save a call for each line.
-        groups = len(counter.counts) + len(counter.excluded)
-        self.is_full = groups >= self._groups_max or counter.partial_bytes >= _PARTIAL_BYTES_MAX
+        self._check_limits()
 
     def add_groups(self, groups: GroupCounts) -> None:
         """Add lines that were counted by their summaries or columns."""
+        self._counter.add_groups(groups)
+        self._check_limits()
+
+    def _check_limits(self) -> None:
         counter = self._counter
-        counter.add_groups(groups)
-        total = len(counter.counts) + len(counter.excluded)
-        self.is_full = total >= self._groups_max or counter.partial_bytes >= _PARTIAL_BYTES_MAX
+        self.is_full = (
+            len(counter.counts) + len(counter.excluded) >= self._groups_max
+            or counter.label_length >= self._label_length_max
+            or counter.partial_bytes >= _PARTIAL_BYTES_MAX
+        )
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the counts into a response."""
         counter = self._counter
         result = response.counts
-        for (bucket_ms, values), count in counter.counts.items():
-            result.groups.add(values=values, bucket_start_ms=bucket_ms, count=count)
+        write_groups(counter.counts, result)
         if counter.partials:
             result.partials.extend(counter.partials[group].encode() for group in counter.counts)
             inputs = zip(*(partial.inputs for partial in counter.partials.values()), strict=True)

@@ -2,7 +2,11 @@
 
 If the groups outgrow the memory, the rest of the scan only ranks the series. A second scan then
 counts the best *candidates* again, so that every returned group is complete. The top ten of a
-million client addresses thus need two scans, but never a million groups in memory.
+million client addresses thus never need a million groups in memory.
+
+The top of a plain count rarely changes after the first 50,000 series. So the groups of the
+*favourites*, which are the best series at that point, stay complete during the ranking. The second
+scan is needed only if another series may have overtaken them.
 """
 
 from collections import Counter
@@ -21,11 +25,11 @@ from millstream_protocol.v1.partition_search_service_pb2 import (
 from millstream_server.logs.line.fields import LineField
 from millstream_server.search.language.groups import condition_for
 from millstream_server.search.results.counts.ranking import NO_SCORE, SeriesRanking, SeriesScorer
-from millstream_server.search.results.counts.scanned_groups import portions_of
+from millstream_server.search.results.counts.scanned_groups import ScannedGroups, portions_of
 from millstream_server.search.results.counts.steps import (
-    ITEMS_PER_STEP,
     Pace,
     Steps,
+    in_portions,
     sorted_in_steps,
 )
 from millstream_server.search.results.counts.table import GroupTable
@@ -44,6 +48,8 @@ _CUT_SERIES = 1000
 # After a ranking that forgot series, these further candidates may still turn out to be better.
 _SPARE_CANDIDATES = 200
 _STATISTICS_MEMORY_FACTOR = 2
+# A group in the table takes this many times the memory of a count in the ranking.
+_RANKED_COUNTS_FACTOR = 3
 
 
 class CountTotals:
@@ -51,6 +57,7 @@ class CountTotals:
 
     def __init__(self, counting: pb.SearchCounting, memory_bytes: int) -> None:
         self._counting = counting
+        self._top = counting.top or _CUT_SERIES
         self._fields = [LineField(name) for name in counting.fields]
         self._plan = plan_for(*counting.statistics)
         self._scoring = SeriesScorer(counting)
@@ -61,6 +68,8 @@ class CountTotals:
         self._bucket_totals: Counter[int] = Counter()
         self._usages = [ValueUsage() for _ in self._plan.inputs]
         self._ranking: SeriesRanking | None = None
+        # The series whose groups stay in the table during the ranking.
+        self._favourites: set[str] = set()
         # The series of the second scan with their highest possible scores, best first.
         self._candidates: dict[str, float] = {}
         self._omitted_max = NO_SCORE
@@ -84,52 +93,68 @@ class CountTotals:
     def add(self, response: SearchSpanResponse) -> Steps[None]:
         """Add the groups of a chunk. Raises ServiceError if there are too many."""
         result = response.counts
-        ranking = self._ranking
-        candidates = self._candidates
         # A ranking by a statistic has already seen the values of all series.
-        if self._scoring.is_count or not candidates:
+        if self._scoring.is_count or not self._candidates:
             for index, usage in enumerate(result.usages):
                 self._usages[index] = total_usage([self._usages[index], usage])
         for groups in portions_of(result):
-            if ranking is not None:
-                yield from ranking.add(groups.series, groups.counts, groups.partials)
-            else:
-                add_counts(self._bucket_totals, groups.starts_ms, groups.counts)
-                is_wanted = list(map(candidates.__contains__, groups.series))
-                yield from self._table.add(groups.only(is_wanted) if candidates else groups)
+            yield from self._add_groups(groups)
             yield
-        if ranking is not None:
-            yield from ranking.shrink(_GROUPS_MAX, self._memory_bytes)
-        elif result.groups or result.excluded:
+            yield from self._limit_memory()
+        if self._has_table and (result.groups or result.excluded):
             self._bucket_totals.update(result.excluded)
             self._bucket_totals.subtract(result.overlaps)
             yield from self._limit_memory()
 
     @property
+    def _has_table(self) -> bool:
+        """False if the current scan only ranks the series."""
+        return self._ranking is None or bool(self._favourites)
+
+    def _add_groups(self, groups: ScannedGroups) -> Steps[None]:
+        if self._ranking is not None:
+            yield from self._ranking.add(groups.series, groups.counts, groups.partials)
+        if not self._has_table:
+            return
+        if self._counting.interval_ms:
+            add_counts(self._bucket_totals, groups.starts_ms, groups.counts)
+        else:
+            self._bucket_totals[0] += sum(groups.counts)
+        wanted = self._favourites or self._candidates
+        if wanted:
+            groups = groups.only(list(map(wanted.__contains__, groups.series)))
+        yield from self._table.add(groups)
+
+    @property
     def needs_second_scan(self) -> bool:
         """True if the same records must be added again, after ``begin_second_scan``."""
-        return self._ranking is not None
+        if self._ranking is None:
+            return False
+        counts = sorted(self._table.counts.values(), reverse=True)
+        if len(counts) < self._top:
+            return True
+        return counts[self._top - 1] <= self._ranking.count_bound_outside(self._favourites)
 
     def begin_second_scan(self) -> Steps[None]:
         """Choose the candidates."""
         ranking = self._ranking
-        self._ranking = None
         assert ranking is not None
-        ranked = yield from ranking.ranked()
-        wanted = self._counting.top or _CUT_SERIES
-        if ranking.is_complete:
-            self._total_series = len(ranked)
-        else:
-            wanted += _SPARE_CANDIDATES
-        self._candidates = {series: bound for _, series, bound in ranked[:wanted]}
-        self._omitted_max = max([ranking.forgotten_max, *(row[2] for row in ranked[wanted:])])
+        wanted = self._top if ranking.is_complete else self._top + _SPARE_CANDIDATES
+        best = yield from ranking.best(wanted)
+        series = [ranked.series for ranked in best[:wanted]]
+        bounds = yield from ranking.bounds(series)
+        self._candidates = dict(zip(series, bounds, strict=True))
+        self._omitted_max = yield from ranking.bound_outside(self._candidates)
+        self._total_series = len(ranking) if ranking.is_complete else None
+        self._ranking = None
+        self._drop_table()
         self._bucket_totals.clear()
         if self._scoring.is_count:
             self._usages = [ValueUsage() for _ in self._usages]
 
     def pieces(self) -> Iterator[list[pb.SearchCount] | None]:
         """Yield the sorted groups in lists that each fit into a response, and None after a step."""
-        if self._counting.top or self._candidates:
+        if self._counting.top or self._candidates or self._favourites:
             yield from self._keep_top()
         table = self._table
         scoring = self._scoring
@@ -175,7 +200,7 @@ class CountTotals:
     def _limit_memory(self) -> Steps[None]:
         candidates = self._candidates
         may_cut = self._fields and (self._counting.top or self._counting.allow_cut)
-        if len(self._bucket_totals) > _GROUPS_MAX:
+        if self._ranking is None and len(self._bucket_totals) > _GROUPS_MAX:
             raise _too_many_groups()
         while self._table.exceeds(_GROUPS_MAX, self._memory_bytes):
             if not may_cut or len(candidates) == 1:
@@ -184,34 +209,54 @@ class CountTotals:
                 for _ in range(1 + len(candidates) // 8):
                     self._omitted_max = max(self._omitted_max, candidates.popitem()[1])
                 yield from self._table.keep(candidates)
+            elif self._favourites:
+                self._drop_table()
             else:
-                self._ranking = yield from self._rank_table()
-                self._table = GroupTable(len(self._fields), self._plan)
+                yield from self._begin_ranking()
+        if self._ranking is not None:
+            factor = _RANKED_COUNTS_FACTOR if self._scoring.is_count else 1
+            yield from self._ranking.shrink(factor * _GROUPS_MAX, self._memory_bytes)
+
+    def _begin_ranking(self) -> Steps[None]:
+        self._ranking = yield from self._rank_table()
+        # The scans of a ranking omit the buckets and the statistics, which favourites would need.
+        if self._counting.interval_ms or self._counting.statistics:
+            self._drop_table()
+            return
+        wanted = self._top + _SPARE_CANDIDATES
+        best = yield from self._ranking.best(wanted)
+        self._favourites = {ranked.series for ranked in best[:wanted]}
+        yield from self._table.keep(self._favourites)
+
+    def _drop_table(self) -> None:
+        self._table = GroupTable(len(self._fields), self._plan)
+        self._favourites = set()
 
     def _rank_table(self) -> Steps[SeriesRanking]:
         ranking = SeriesRanking(self._scoring)
         table = self._table
-        all_keys = list(table.counts)
-        for start in range(0, len(all_keys), ITEMS_PER_STEP):
-            keys = all_keys[start : start + ITEMS_PER_STEP]
+        for keys in in_portions(table.counts):
             counts = list(map(table.counts.__getitem__, keys))
-            partials = list(map(table.partials.get, keys, repeat(b"")))
+            partials = list(map(table.partials.get, keys, repeat(b""))) if table.partials else []
             yield from ranking.add(list(map(itemgetter(1), keys)), counts, partials)
             yield
         return ranking
 
     def _keep_top(self) -> Steps[None]:
+        if self._ranking is not None:  # The favourites have won.
+            self._omitted_max = self._ranking.count_bound_outside(self._favourites)
+            self._total_series = len(self._ranking) if self._ranking.is_complete else None
         ranking = yield from self._rank_table()
         pace = Pace()
         labelled = []
         yield from self._table.choose_labels()
-        for negated_score, series, _ in (yield from ranking.ranked()):
+        for negated_score, series in (yield from ranking.best(self._top + 1)):
             labelled.append((negated_score, self._table.labels(series), series))
             if pace.ends_step():
                 yield
         ranked = yield from sorted_in_steps(labelled)
-        top = ranked[: self._counting.top or _CUT_SERIES]
-        total = self._total_series if self._candidates else len(ranked)
+        top = ranked[: self._top]
+        total = self._total_series if self._candidates or self._favourites else len(ranking)
         if len(top) == total:
             return
         omitted_max = self._omitted_max

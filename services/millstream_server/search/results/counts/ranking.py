@@ -8,16 +8,18 @@ statistic is at most the largest of them.
 
 import math
 from array import array
-from collections.abc import Iterator, Sequence
-from itertools import filterfalse, repeat
-from operator import mod, neg
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from itertools import accumulate, chain, compress, count, filterfalse, islice, repeat
+from operator import eq, le, lt, mod, neg
+from typing import NamedTuple
 from zlib import crc32
 
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.search.results.counts.steps import (
-    ITEMS_PER_STEP,
     Pace,
     Steps,
+    in_portions,
     sorted_in_steps,
 )
 from millstream_server.search.scan.counting.bulk import add_counts
@@ -66,6 +68,13 @@ class SeriesScorer:
         return max(score, forgotten)
 
 
+class RankedSeries(NamedTuple):
+    """The best series sorts first."""
+
+    negated_score: float
+    series: str
+
+
 class SeriesRanking:
     """The scores of series over the whole time range."""
 
@@ -74,12 +83,14 @@ class SeriesRanking:
         self._counts: dict[str, int] = {}
         # Empty in a ranking by the count.
         self._partials: dict[str, bytes] = {}
-        # A bound for the score of a series' lines that were forgotten before its entry existed.
-        self._forgotten: dict[str, float] = {}
         self._size_bytes = 0
+        # For each slot, a bound for the score of the forgotten lines of each of its series.
         self._bounds = array("d")
         #: No series without an entry has a higher score.
         self.forgotten_max = NO_SCORE
+
+    def __len__(self) -> int:
+        return len(self._counts)
 
     @property
     def is_complete(self) -> bool:
@@ -90,10 +101,6 @@ class SeriesRanking:
         self, series: Sequence[str], counts: Sequence[int], partials: Sequence[bytes]
     ) -> Steps[None]:
         """Add lines to some series. ``partials`` may be empty in a ranking by the count."""
-        if self._bounds:
-            new = list(filterfalse(self._counts.__contains__, series))
-            bounds = map(self._bounds.__getitem__, _slots(new))
-            self._forgotten.update(zip(new, bounds, strict=True))
         add_counts(self._counts, series, counts)
         if self._scoring.is_count:
             return
@@ -110,44 +117,87 @@ class SeriesRanking:
         counts = self._counts
         while len(counts) > 1 and (len(counts) > series_max or self._size_bytes > memory_bytes):
             self._bounds = self._bounds or array("d", [NO_SCORE]) * _SLOTS
-            ranked = yield from self.ranked()
-            for start in range(len(ranked) // 2, len(ranked), ITEMS_PER_STEP):
-                _, series, bounds = zip(*ranked[start : start + ITEMS_PER_STEP], strict=True)
-                self._forget(series, bounds)
+            names = list(counts)
+            scores = yield from self._scores(names)
+            forgotten_count = (len(names) + 1) // 2
+            border = yield from _nth_highest(scores, len(names) - forgotten_count + 1)
+            lower = list(compress(count(), map(lt, scores, repeat(border))))
+            yield
+            tied = compress(count(), map(eq, scores, repeat(border)))
+            for indexes in in_portions(chain(lower, islice(tied, forgotten_count - len(lower)))):
                 yield
+                series = list(map(names.__getitem__, indexes))
+                self._forget(series, list(map(scores.__getitem__, indexes)))
 
-    def _forget(self, series: Sequence[str], bounds: Sequence[float]) -> None:
+    def _forget(self, series: Sequence[str], scores: Sequence[float]) -> None:
+        slots = list(_slots(series))
+        bounds = list(map(self._scoring.bound, scores, map(self._bounds.__getitem__, slots)))
         self.forgotten_max = max(self.forgotten_max, *bounds)
-        for name, slot, bound in zip(series, _slots(series), bounds, strict=True):
+        for name, slot, bound in zip(series, slots, bounds, strict=True):
             del self._counts[name]
-            self._forgotten.pop(name, None)
-            self._size_bytes -= len(self._partials.pop(name, b""))
             if bound > self._bounds[slot]:
                 self._bounds[slot] = bound
+        if self._partials:
+            self._size_bytes -= sum(map(len, map(self._partials.pop, series)))
 
-    def ranked(self) -> Steps[list[tuple[float, str, float]]]:
-        """Return the negated score, the series and its highest possible score, best first."""
+    def best(self, wanted: int) -> Steps[list[RankedSeries]]:
+        """Return this many series and those with the same score as the last of them, best first."""
         names = list(self._counts)
-        scored: list[tuple[float, str, float]] = []
-        for start in range(0, len(names), ITEMS_PER_STEP):
-            series = names[start : start + ITEMS_PER_STEP]
-            scores = yield from self._scores(series)
-            forgotten = map(self._forgotten.get, series, repeat(NO_SCORE))
-            bounds = map(self._scoring.bound, scores, forgotten)
-            scored += zip(map(neg, scores), series, bounds, strict=True)
+        scores = yield from self._scores(names)
+        lowest = yield from _nth_highest(scores, wanted)
+        is_best = list(map(le, repeat(lowest), scores))
+        yield
+        negated = map(neg, compress(scores, is_best))
+        best = list(map(RankedSeries, negated, compress(names, is_best)))
+        return (yield from sorted_in_steps(best))
+
+    def bounds(self, series: Sequence[str]) -> Steps[list[float]]:
+        """Return the highest possible score of each of some series that have an entry."""
+        scores = yield from self._scores(series)
+        if self.is_complete:
+            return scores
+        forgotten = map(self._bounds.__getitem__, _slots(series))
+        return list(map(self._scoring.bound, scores, forgotten))
+
+    def bound_outside(self, excluded: Collection[str]) -> Steps[float]:
+        """Return the highest possible score of all other series."""
+        highest = self.forgotten_max
+        for series in in_portions(self._counts):
+            bounds = yield from self.bounds(list(filterfalse(excluded.__contains__, series)))
+            highest = max([highest, *bounds])
             yield
-        return (yield from sorted_in_steps(scored))
+        return highest
+
+    def count_bound_outside(self, excluded: Collection[str]) -> float:
+        """Like ``bound_outside`` in a ranking by the count, but faster and less tight."""
+        own = Counter(filter(None, map(self._counts.get, excluded)))
+        highest = max(Counter(self._counts.values()) - own, default=NO_SCORE)
+        return self._scoring.bound(highest, self.forgotten_max)
 
     def _scores(self, series: Sequence[str]) -> Steps[list[float]]:
+        scores: list[float] = []
         if self._scoring.is_count:
-            return list(map(self._counts.__getitem__, series))
+            for portion in in_portions(series):
+                scores += map(self._counts.__getitem__, portion)
+                yield
+            return scores
         pace = Pace()
-        scores = []
         for name in series:
             scores.append(self._scoring.score(self._counts[name], self._partials[name]))
             if pace.ends_step(len(self._partials[name])):
                 yield
         return scores
+
+
+def _nth_highest(scores: Sequence[float], number: int) -> Steps[float]:
+    """Return the score with this number, counted from 1, or ``NO_SCORE`` if there are fewer."""
+    frequencies: Counter[float] = Counter()
+    for portion in in_portions(scores):
+        frequencies.update(portion)
+        yield
+    distinct = sorted(frequencies, reverse=True)
+    reached = map(le, repeat(number), accumulate(map(frequencies.__getitem__, distinct)))
+    return next(compress(distinct, reached), NO_SCORE)
 
 
 def _slots(series: Sequence[str]) -> Iterator[int]:

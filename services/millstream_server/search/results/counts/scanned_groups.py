@@ -1,15 +1,24 @@
-"""The groups of one scan as columns, in portions that each take one step to merge."""
+"""Writes the groups of one scan, and reads them as columns in portions that each take one step.
 
-from collections.abc import Iterator, Sequence
-from itertools import compress
-from operator import attrgetter, itemgetter
+A count by client address has a group for nearly every line. Building or reading one Protobuf
+message takes longer than counting its lines, so both directions work on the encoded groups.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain, compress, repeat
+from operator import itemgetter
 from typing import NamedTuple
 
-from millstream_protocol.v1.partition_search_service_pb2 import ScannedCounts
+from millstream.record.wire import encode_varint
+from millstream.v1.search_service_pb2 import SearchCount
+from millstream_protocol.v1.partition_search_service_pb2 import ScannedCountColumns, ScannedCounts
 from millstream_server.search.scan.counting.bulk import digests_of, series_names
+from millstream_server.search.scan.counting.counter import Group
 
-_GROUPS_PER_STEP = 500
-_ALL = itemgetter(slice(None))
+_GROUPS_PER_STEP = 1000
+# Protobuf's wire types.
+_VARINT = 0
+_WITH_LENGTH = 2
 
 
 class ScannedGroups(NamedTuple):
@@ -40,17 +49,58 @@ class ScannedGroups(NamedTuple):
 
 def portions_of(result: ScannedCounts) -> Iterator[ScannedGroups]:
     """Yield the groups of a scan."""
+    if not result.groups:
+        return
+    columns = ScannedCountColumns.FromString(result.SerializeToString()).groups
+    width = len(result.groups[0].values)
     for start in range(0, len(result.groups), _GROUPS_PER_STEP):
-        portion = slice(start, start + _GROUPS_PER_STEP)
-        groups = result.groups[portion]
-        values = map(_ALL, map(attrgetter("values"), groups))
-        spellings: list[Sequence[str]] = list(zip(*values, strict=True))
+        end = start + _GROUPS_PER_STEP
+        counts = columns.counts[start:end]
+        values = columns.values[start * width : end * width]
+        spellings: list[Sequence[str]] = [values[index::width] for index in range(width)]
         digests: list[Sequence[str]] = list(map(digests_of, spellings))
         yield ScannedGroups(
-            list(map(attrgetter("bucket_start_ms"), groups)),
-            list(map(attrgetter("count"), groups)),
-            series_names(digests, len(groups)),
+            columns.bucket_starts_ms[start:end] or [0] * len(counts),
+            counts,
+            series_names(digests, len(counts)),
             spellings,
             digests,
-            result.partials[portion],
+            result.partials[start:end],
         )
+
+
+def write_groups(counts: Mapping[Group, int], result: ScannedCounts) -> None:
+    """Add some groups to the result of a scan."""
+    # Each character of these texts stands for a byte, because Python joins texts much faster.
+    members: list[Iterable[str]] = []
+    labels = list(map(itemgetter(1), counts))
+    for index in range(len(labels[0]) if labels else 0):
+        values = list(map(itemgetter(index), labels))
+        if not all(map(str.isascii, values)):
+            values = list(map(bytes.decode, map(str.encode, values), repeat("latin-1")))
+        members += _with_lengths(SearchCount.VALUES_FIELD_NUMBER, values)
+    starts_ms = _EncodedNumbers(SearchCount.BUCKET_START_MS_FIELD_NUMBER, _VARINT)
+    members.append(map(starts_ms.__getitem__, map(itemgetter(0), counts)))
+    totals = _EncodedNumbers(SearchCount.COUNT_FIELD_NUMBER, _VARINT)
+    members.append(map(totals.__getitem__, counts.values()))
+    groups = list(map("".join, zip(*members, strict=True)))
+    framed = zip(*_with_lengths(ScannedCounts.GROUPS_FIELD_NUMBER, groups), strict=True)
+    result.MergeFromString("".join(chain.from_iterable(framed)).encode("latin-1"))
+
+
+def _with_lengths(field_number: int, items: Sequence[str]) -> list[Iterable[str]]:
+    """Return the tag and the length for each item, and the items."""
+    lengths = _EncodedNumbers(field_number, _WITH_LENGTH)
+    return [map(lengths.__getitem__, map(len, items)), items]
+
+
+class _EncodedNumbers(dict[int | None, str]):
+    """Encodes each distinct number once, with the tag of a field. None is an unset field."""
+
+    def __init__(self, field_number: int, wire_type: int) -> None:
+        super().__init__({None: ""})
+        self._tag = encode_varint(field_number << 3 | wire_type)
+
+    def __missing__(self, number: int) -> str:
+        self[number] = (self._tag + encode_varint(number % (1 << 64))).decode("latin-1")
+        return self[number]

@@ -1,7 +1,7 @@
 """Divides long work into steps, between which the caller lets its event loop run."""
 
 from collections import deque
-from collections.abc import Generator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -28,13 +28,20 @@ class Pace:
         return steps > 0
 
 
+def in_portions(items: Iterable[T]) -> Iterator[list[T]]:
+    """Yield a copy of some items, in lists that each take one step."""
+    copy = list(items)
+    for start in range(0, len(copy), ITEMS_PER_STEP):
+        yield copy[start : start + ITEMS_PER_STEP]
+
+
 def sorted_in_steps(items: list[_Sorted]) -> Steps[list[_Sorted]]:
     """Sort tuples."""
     if len(items) <= ITEMS_PER_STEP:
         return sorted(items)
     runs: deque[list[_Sorted]] = deque()
-    for start in range(0, len(items), ITEMS_PER_STEP):
-        runs.append(sorted(items[start : start + ITEMS_PER_STEP]))
+    for portion in in_portions(items):
+        runs.append(sorted(portion))
         yield
     while len(runs) > 1:
         # Sorting two sorted runs only merges them.

@@ -1,11 +1,12 @@
 """The groups of a count, with all spellings of a value united."""
 
 from collections.abc import Collection, Sequence
-from itertools import filterfalse
+from itertools import compress, filterfalse
+from operator import itemgetter, ne
 
 from millstream_server.search.language.series import digests_in
 from millstream_server.search.results.counts.scanned_groups import ScannedGroups
-from millstream_server.search.results.counts.steps import Pace, Steps
+from millstream_server.search.results.counts.steps import Pace, Steps, in_portions
 from millstream_server.search.scan.counting.bulk import add_counts
 from millstream_server.search.statistics.partial import StatisticsPlan
 
@@ -67,22 +68,16 @@ class GroupTable:
 
     def keep(self, kept: Collection[str]) -> Steps[None]:
         """Remove all other series."""
-        pace = Pace()
-        for key in list(self.counts):
-            if key[1] not in kept:
-                self.counts.pop(key)
-                self._partial_bytes -= len(self.partials.pop(key, b""))
-            if pace.ends_step():
-                yield
+        kept_keys: list[Key] = []
+        for keys in in_portions(self.counts):
+            kept_keys += compress(keys, map(kept.__contains__, map(itemgetter(1), keys)))
+            yield
+        self.counts = {key: self.counts[key] for key in kept_keys}
+        self.partials = {key: self.partials[key] for key in kept_keys if key in self.partials}
+        self._partial_bytes = sum(map(len, self.partials.values()))
+        kept_values = list(map(digests_in, kept))
         for index, column in enumerate(self._columns):
-            values = {digests_in(series)[index] for series in kept}
-            self._columns[index] = smaller = _Column()
-            for spelling, count in column.spellings.items():
-                value = column.digests[spelling]
-                if value in values:
-                    smaller.add([spelling], [value], [count])
-                if pace.ends_step():
-                    yield
+            self._columns[index] = yield from column.only(set(map(itemgetter(index), kept_values)))
 
 
 class _Column:
@@ -102,12 +97,25 @@ class _Column:
         self.digests.update(zip(spellings, digests, strict=True))
         add_counts(self.spellings, spellings, counts)
 
+    def only(self, kept_digests: Collection[str]) -> Steps["_Column"]:
+        smaller = _Column()
+        for spellings in in_portions(self.spellings):
+            is_kept = map(kept_digests.__contains__, map(self.digests.__getitem__, spellings))
+            kept = list(compress(spellings, is_kept))
+            digests = list(map(self.digests.__getitem__, kept))
+            smaller.add(kept, digests, list(map(self.spellings.__getitem__, kept)))
+            yield
+        return smaller
+
     def choose_labels(self) -> Steps[None]:
         counts = self.spellings
-        pace = Pace()
-        for spelling, value in self.digests.items():
-            label = self.labels.setdefault(value, spelling)
-            if label != spelling and (-counts[spelling], spelling) < (-counts[label], label):
-                self.labels[value] = spelling
-            if pace.ends_step():
-                yield
+        for spellings in in_portions(counts):
+            values = map(self.digests.__getitem__, spellings)
+            labels = map(self.labels.setdefault, values, spellings)
+            # Most values have only one spelling.
+            for spelling in compress(spellings, map(ne, labels, spellings)):
+                value = self.digests[spelling]
+                label = self.labels[value]
+                if (-counts[spelling], spelling) < (-counts[label], label):
+                    self.labels[value] = spelling
+            yield

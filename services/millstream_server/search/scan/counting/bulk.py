@@ -4,30 +4,49 @@ A count by client address may have a group for nearly every line, so these loops
 """
 
 import re
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from hashlib import blake2b
 from itertools import compress, count, repeat
-from operator import add, methodcaller
+from operator import add, not_
 from typing import TypeVar
 
-from millstream_server.search.language.values import digest
+from millstream_server.search.language.groups import label_for
+from millstream_server.search.language.values import ABBREVIATION_LENGTH, digest
 
 _Key = TypeVar("_Key", bound=Hashable)
 _hash = partial(blake2b, digest_size=len(digest("")) // 2)
-# Only a number or a text outside ASCII has another normalized form than its lower case.
-_UNUSUAL = re.compile(
-    r"-?[0-9]++(?:(?:\.[0-9]++)?[eE].*|\.[0-9]++(?<=0))|[\x00-\x7f]*+.+", re.DOTALL
-)
+# Within ASCII, only such a number has another normalized form than its lower case.
+_UNUSUAL_NUMBER = re.compile(r"-?[0-9]++(?:(?:\.[0-9]++)?[eE].*|\.[0-9]++(?<=0))", re.DOTALL)
+# One of these remains of such a number on a line of its own, without its digits and its sign.
+_NUMBER_REMAINS = (b"\n.\n", b"\ne", b"\n.e")
 
 
 def digests_of(texts: Sequence[str]) -> list[str]:
     """Return ``digest`` for each text."""
-    encoded = map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("surrogatepass"))
-    digests = list(map(methodcaller("hexdigest"), map(_hash, encoded)))
-    for index in compress(count(), map(_UNUSUAL.fullmatch, texts)):
+    encoded = list(map(str.encode, map(str.lower, texts), repeat("utf-8"), repeat("replace")))
+    digests = list(map(blake2b.hexdigest, map(_hash, encoded)))
+    unusual = list(_outside_ascii(texts))
+    remains = b"\n".join([b"", *encoded, b""]).translate(None, b"-0123456789")
+    if any(map(remains.__contains__, _NUMBER_REMAINS)):
+        unusual += compress(count(), map(_UNUSUAL_NUMBER.fullmatch, texts))
+    for index in unusual:
         digests[index] = digest(texts[index])
     return digests
+
+
+def labels_for(texts: Sequence[str]) -> list[str]:
+    """Return ``label_for`` for each text. Most texts are their own label."""
+    labels = list(texts)
+    too_long = compress(count(), map(ABBREVIATION_LENGTH.__lt__, map(len, texts)))
+    for index in {*too_long, *_outside_ascii(texts)}:
+        labels[index] = label_for(texts[index])
+    return labels
+
+
+def _outside_ascii(texts: Sequence[str]) -> Iterator[int]:
+    if not all(map(str.isascii, texts)):
+        yield from compress(count(), map(not_, map(str.isascii, texts)))
 
 
 def series_names(digests: Sequence[Sequence[str]], group_count: int) -> list[str]:

@@ -3,20 +3,17 @@
 from collections.abc import Callable, Iterable
 from functools import cached_property
 from itertools import compress, repeat
-from operator import attrgetter
+from typing import Any
 
 import numpy as np
 
 from millstream.v1.search_service_pb2 import SearchCounting
-from millstream_server.logs.columns.cells import CellReadings, Mask
-from millstream_server.logs.columns.lists import identical_to, lengths_of, mask_of, objects_of
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import LABEL_OR_METADATA_PREFIX, PUSHED_FIELD
 from millstream_server.sealing.columns.summaries import CountSummaries
-from millstream_server.search.language.groups import label_for
 from millstream_server.search.language.terms import Term
-from millstream_server.search.language.values import ABBREVIATION_LENGTH
-from millstream_server.search.scan.counting.bulk import add_counts
+from millstream_server.search.scan.counting.bulk import add_counts, labels_for
 from millstream_server.search.scan.counting.counter import (
     FineBorders,
     Group,
@@ -105,13 +102,21 @@ class GroupedRows:
     def groups(self) -> list[Group]:
         """The bucket and the labels of each group. Different cells can have the same label, so a
         group may occur more than once."""
-        examples = self._examples
-        labels = [
-            _labels_at(cells, examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))
+        values = zip(*self._labels, strict=True) if self._labels else repeat((), self.group_count)
+        return list(zip(self._bucket_starts_ms(), values, strict=True))
+
+    @property
+    def label_length_max(self) -> int:
+        """The length of the longest label."""
+        return max((max(map(len, labels), default=0) for labels in self._labels), default=0)
+
+    @cached_property
+    def _labels(self) -> list[list[str]]:
+        """The label of each group, for each field."""
+        return [
+            _labels_at(cells, self._examples, exact=field.startswith(LABEL_OR_METADATA_PREFIX))
             for field, cells in zip(self._count.fields, self._columns, strict=True)
         ]
-        values = zip(*labels, strict=True) if labels else repeat((), len(examples))
-        return list(zip(self._bucket_starts_ms(), values, strict=True))
 
     def _bucket_starts_ms(self) -> list[int | None]:
         count = self._count
@@ -127,11 +132,13 @@ class GroupedRows:
 
     def counted(self, weights: Integers | None = None) -> GroupCounts:
         """Return the counts. With ``weights``, each row stands for that many lines."""
-        totals = np.bincount(
-            self.group_indexes, None if weights is None else weights.take(self.rows)
-        )
+        own_weights = None if weights is None else weights.take(self.rows)
+        totals = np.bincount(self.group_indexes, own_weights).astype(np.int64).tolist()
         counts = GroupCounts()
-        add_counts(counts, self.groups, totals.astype(np.int64).tolist())
+        dict.update(counts, zip(self.groups, totals, strict=True))
+        if len(counts) < self.group_count:  # Some cells have the same label.
+            counts.clear()
+            add_counts(counts, self.groups, totals)
         if self._count.statistics and counts:
             counts.partials = self._partials
         return counts
@@ -154,17 +161,11 @@ class GroupedRows:
 
 def _labels_at(cells: Cells, rows: Integers, *, exact: bool) -> list[str]:
     """Return the labels of some regular rows. Long ones are abbreviated, unless ``exact``."""
-    found = objects_of(cells.at(rows), len(rows))
-    labels = found.copy()
-    has_readings = identical_to(list(map(type, found)), CellReadings)
-    values = map(attrgetter("value"), found[has_readings])
-    labels[has_readings] = objects_of(values, int(has_readings.sum()))
-    labels[~mask_of(labels)] = ""
-    texts: list[str] = labels.tolist()
-    # A cell has no lone surrogates, so only its length can require an abbreviation.
-    for index in () if exact else np.flatnonzero(lengths_of(texts) > ABBREVIATION_LENGTH).tolist():
-        texts[index] = label_for(texts[index])
-    return texts
+    found: list[Any] = cells.at(rows)
+    if not set(map(type, found)) <= {str}:
+        values = list(map(getattr, found, repeat("value"), found))  # Only ``CellReadings`` has one.
+        found = list(map({None: ""}.get, values, values))
+    return found if exact else labels_for(found)
 
 
 def at_borders(times_ms: Integers, count: SearchCounting) -> Mask:

@@ -7,7 +7,7 @@ A *group* is a time bucket and one label for each counted field. In a count by `
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
-from itertools import compress, product
+from itertools import chain, compress, islice, product
 from math import inf, prod
 from operator import itemgetter, not_
 from typing import NamedTuple
@@ -72,6 +72,8 @@ class GroupCounter:
         self._series = frozenset(series)
         self.counts: Counter[Group] = Counter()
         self.partials: dict[Group, PartialStatistics] = {}
+        #: The total length of the labels in ``counts``.
+        self.label_length = 0
         #: An estimate of the memory of ``partials``.
         self.partial_bytes = 0
         #: As in ``ScannedCounts``.
@@ -110,6 +112,8 @@ class GroupCounter:
                 self.excluded[bucket_ms or 0] += 1
                 continue
             group = bucket_ms, values + last_labels
+            if group not in self.counts:
+                self.label_length += sum(map(len, group[1]))
             self.counts[group] += 1
             counted.append(group)
             if texts:
@@ -118,19 +122,14 @@ class GroupCounter:
 
     def add_groups(self, groups: GroupCounts) -> None:
         """Add lines that were counted by their columns."""
-        keys = list(groups)
-        counts = list(groups.values())
-        if self._series:
-            columns = zip(*map(itemgetter(1), keys), strict=True)
-            series = series_names(list(map(digests_of, columns)), len(keys))
-            is_wanted = list(map(self._series.__contains__, series))
-            is_excluded = list(map(not_, is_wanted))
-            buckets = list(map(itemgetter(0), compress(keys, is_excluded)))
-            starts_ms = [0] * len(buckets) if None in buckets else buckets
-            add_counts(self.excluded, starts_ms, compress(counts, is_excluded))
-            keys = list(compress(keys, is_wanted))
-            counts = list(compress(counts, is_wanted))
-        add_counts(self.counts, keys, counts)
+        wanted = self._without_excluded(groups) if self._series else groups
+        known_count = len(self.counts)
+        if known_count:
+            add_counts(self.counts, list(wanted), wanted.values())
+        else:
+            self.counts.update(wanted)
+        new_labels = map(itemgetter(1), islice(self.counts, known_count, None))
+        self.label_length += sum(map(len, chain.from_iterable(new_labels)))
         if groups.partials is None:
             return
         for group, partial in groups.partials(self.counts.__contains__):
@@ -139,6 +138,20 @@ class GroupCounter:
                 self.partial_bytes -= merged.size_bytes
                 merged.merge(partial)
             self.partial_bytes += merged.size_bytes
+
+    def _without_excluded(self, groups: GroupCounts) -> dict[Group, int]:
+        """Add the groups of other series to ``excluded``, and return the rest."""
+        columns = zip(*map(itemgetter(1), groups), strict=True)
+        series = series_names(list(map(digests_of, columns)), len(groups))
+        is_wanted = list(map(self._series.__contains__, series))
+        is_excluded = list(map(not_, is_wanted))
+        buckets = list(map(itemgetter(0), compress(groups, is_excluded)))
+        counts = compress(groups.values(), is_excluded)
+        if None in buckets:
+            self.excluded[0] += sum(counts)
+        else:
+            add_counts(self.excluded, buckets, counts)
+        return dict(compress(groups.items(), is_wanted))
 
     def _add_texts(self, group: Group, texts: Sequence[Sequence[str]]) -> None:
         partial = self.partials.get(group)

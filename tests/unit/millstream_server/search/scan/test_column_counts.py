@@ -207,6 +207,8 @@ def test_a_count_in_bulk_notices_a_field_that_only_one_line_has():
     ]
 
 
-def test_a_count_in_bulk_stops_when_it_has_too_many_groups():
-    response = count_in([b'{"n":%d}' % number for number in range(9000)], "n")
-    assert len(response.counts.groups) == response.remaining[0].start_offset < 3000
+@pytest.mark.parametrize(("length", "groups_max"), [(4, 3000), (200, 300)])
+def test_a_count_in_bulk_stops_when_it_has_too_many_groups(length, groups_max, monkeypatch):
+    monkeypatch.setattr(row_counts, "_GROUPS_MAX", 250)
+    response = count_in([b'{"n":"%0*d"}' % (length, number) for number in range(4000)], "n")
+    assert len(response.counts.groups) == response.remaining[0].start_offset < groups_max

@@ -4,7 +4,9 @@ from random import Random
 
 import pytest
 
+from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanResponse
 from millstream_server.search.results.counts import merge as totals
 from tests.fakes.memory_search import MemoryCluster
 from tests.suites import cases
@@ -74,3 +76,26 @@ async def test_buckets_alone_cannot_be_cut(monkeypatch):
     monkeypatch.setattr(totals, "_GROUPS_MAX", 20)
     with pytest.raises(ServiceError, match="longer interval"):
         await cluster_of(Random(1), 9).search(count={"fields": ["id"], "interval_ms": 1, "top": 1})
+
+
+@pytest.mark.parametrize(("late_lines", "scans"), [(1, 1), (99, 2)])
+def test_a_second_scan_is_needed_only_if_a_late_series_may_be_in_the_top(
+    late_lines, scans, monkeypatch
+):
+    monkeypatch.setattr(totals, "_GROUPS_MAX", 20)
+    monkeypatch.setattr(totals, "_SPARE_CANDIDATES", 2)
+    chunks = [{"Tea": 3, "tea": 2, **{f"{chunk}-{n}": 1 for n in range(15)}} for chunk in range(9)]
+    chunks[-1]["late"] = late_lines
+    count = totals.CountTotals(SearchCounting(fields=["id"], top=1), 1 << 20)
+    for scan in range(1, scans + 1):
+        for chunk in chunks:
+            groups = [{"values": [label], "count": lines} for label, lines in chunk.items()]
+            list(count.add(SearchSpanResponse(counts={"groups": groups})))
+        assert count.needs_second_scan == (scan < scans)
+        if scan < scans:
+            list(count.begin_second_scan())
+    [[top]] = filter(None, count.pieces())
+    assert (*top.values, top.count) == (("Tea", 45) if scans == 1 else ("late", 99))
+    assert top.bucket_total == 9 * 20 + late_lines
+    assert count.cut.ranking_is_exact
+    assert 1 <= count.cut.omitted_max < top.count

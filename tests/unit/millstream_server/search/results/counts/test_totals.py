@@ -4,8 +4,11 @@ from random import Random
 
 import pytest
 
+from millstream.v1.search_service_pb2 import SearchCount
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.v1.partition_search_service_pb2 import ScannedCounts
 from millstream_server.search.language.values import digest
+from millstream_server.search.results.counts.scanned_groups import portions_of, write_groups
 from millstream_server.search.scan.counting.bulk import digests_of
 from tests.fakes.memory_search import MemoryCluster
 from tests.log_formats import SAMPLES, WRAPPERS
@@ -121,3 +124,28 @@ def test_the_digests_of_many_values_equal_those_of_each_value():
     numbers = ["10", "1.50", "1.0", "-2.000", "1E3", "1.5e+3", "1e03", "0e+0", "1.2.0", "A\n\u0130"]
     texts = [*numbers, *(value for value in VALUES if isinstance(value, str))]
     assert digests_of(texts) == list(map(digest, texts))
+    assert [digests_of([text]) for text in texts] == [[digest(text)] for text in texts]
+
+
+@pytest.mark.parametrize("starts_ms", [[None], [0, -(2**63), 2**63 - 1]])
+@pytest.mark.parametrize("width", [0, 1, 3])
+def test_groups_are_written_and_read_in_bulk_as_protobuf_does_one_by_one(starts_ms, width):
+    random = Random(1)
+    labels = ["", "é用", "x" * 200, *map(str, range(20))]
+    counts = {
+        (random.choice(starts_ms), tuple(random.choices(labels, k=width))): random.choice(
+            (1, 2**40)
+        )
+        for _ in range(2000)
+    }
+    result = ScannedCounts()
+    write_groups(counts, result)
+    assert list(result.groups) == [
+        SearchCount(values=values, bucket_start_ms=start_ms, count=count)
+        for (start_ms, values), count in counts.items()
+    ]
+    assert [
+        row
+        for groups in portions_of(result)
+        for row in zip(groups.starts_ms, groups.counts, *groups.spellings, strict=True)
+    ] == [(start_ms or 0, count, *values) for (start_ms, values), count in counts.items()]
