@@ -95,11 +95,16 @@ def binary_array(items: Sequence[bytes | None]) -> pa.Array:
 def listed(array: pa.Array, null: _Null) -> list[bytes | _Null]:
     """Return the items of a binary array, with ``null`` for each null. ``to_pylist`` is several
     times slower in older versions of pyarrow."""
-    bounds, data, is_null = strings_of(array)
-    read = BytesIO(data[bounds[0] : bounds[-1]]).read
-    items: list[bytes | _Null] = list(map(read, np.diff(bounds).tolist()))
-    if is_null is not None:
-        for index in np.flatnonzero(is_null).tolist():
+    return items_of(strings_of(array), 0, len(array), null)
+
+
+def items_of(strings: Strings, start: int, end: int, null: _Null) -> list[bytes | _Null]:
+    """Return a range of items, with ``null`` for each null."""
+    bounds = strings.bounds[start : end + 1]
+    read = BytesIO(strings.data[bounds[0] : bounds[-1]]).read
+    items: list[bytes | _Null] = list(map(read, (bounds[1:] - bounds[:-1]).tolist()))
+    if strings.is_null is not None:
+        for index in np.flatnonzero(strings.is_null[start:end]).tolist():
             items[index] = null
     return items
 

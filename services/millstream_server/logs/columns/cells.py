@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 import msgspec
 
 from millstream_server.logs.line.fields import LineField, ParsedLine, without_surrogates
-from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+from millstream_server.logs.line.levels import LEVELS, layer_rank, line_rank, rank_of
 
 if TYPE_CHECKING:  # The broker parses queries, and must not import numpy.
     import numpy as np
@@ -79,6 +79,30 @@ def cell_of(field: LineField, line: ParsedLine) -> Cell:
         return IRREGULAR
     value = str(shown[0]) if shown else None
     return as_cell(CellReadings(value, tuple(sorted(texts)), field.exists(line)))
+
+
+def counted_cell(field: LineField, line: ParsedLine) -> Cell:
+    """Return a cell with only the parts that counts and statistics read: the value, which may have
+    any length, and whether a field without one exists."""
+    if line.is_too_deep:
+        return IRREGULAR
+    rank = line_rank(line, field)[0] if field.is_level else None
+    if rank is not None:
+        return LEVELS[rank][0].upper()
+    shown = field.shown_texts(line)
+    if not shown:
+        return CellReadings(None, (), True) if field.exists(line) else None
+    # The statistics of a level use its label, which may be abbreviated.
+    if len(shown) > 1 or (field.is_level and not fits_cell(shown[0])):
+        return IRREGULAR
+    return str(shown[0])
+
+
+def outermost_level(line: ParsedLine) -> str | None:
+    """Return the level that the outermost layer states. It is the line's level, unless that layer
+    is a wrapper."""
+    rank = None if line.outermost is None else layer_rank(line.outermost)
+    return None if rank is None else LEVELS[rank][0].upper()
 
 
 def main_value(field: LineField, line: ParsedLine) -> str | None:

@@ -57,7 +57,7 @@ class DistinctHeaders:
             start, end = self._bounds[number : number + 2].tolist()
             codes, names = self._names
             own_names = map(names.__getitem__, codes[start:end].tolist())
-            values = listed(self.array.values.field(1)[start:end], None)
+            values = buffers.items_of(self._values, start, end, None)
             headers = self._decoded[number] = tuple(zip(own_names, values, strict=True))
         return headers
 
@@ -71,6 +71,10 @@ class DistinctHeaders:
             own = groups == group
             values = listed(buffers.taken(self.array.values.field(1), items[own]), None)
             yield NamedHeaders(names[codes[items[example]]], sets[own], values)
+
+    @cached_property
+    def _values(self) -> Strings:
+        return buffers.headers_of(self.array).values
 
     @cached_property
     def _bounds(self) -> Integers:

@@ -1,7 +1,7 @@
 """Moves between Python's lists and NumPy's arrays, with loops that run in C."""
 
 from collections.abc import Iterable, Sequence
-from itertools import repeat
+from itertools import compress, repeat
 from operator import contains, is_, truth
 from typing import Any
 
@@ -48,8 +48,14 @@ def are_texts(items: Sequence[Any] | Objects) -> Mask:
 def containing(texts: Sequence[str], parts: Iterable[str]) -> Mask:
     """Return which texts contain any of the parts."""
     found = np.zeros(len(texts), bool)
-    for part in filter("".join(texts).__contains__, parts):
-        found |= _flags(map(contains, texts, repeat(part)))
+    for part in parts:
+        # Python finds a single character many times faster.
+        has_first = _flags(map(contains, texts, repeat(part[:1])))
+        if len(part) > 1 and has_first.any():
+            has_first[has_first] = _flags(
+                map(contains, compress(texts, has_first.tolist()), repeat(part))
+            )
+        found |= has_first
     return found
 
 

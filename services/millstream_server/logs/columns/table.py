@@ -4,8 +4,9 @@ A column is dictionary-encoded. For example, the levels INFO, INFO, ERROR are th
 ``[0, 0, 1]`` and two distinct cells, so ``level>=error`` is evaluated twice, even for many rows.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from itertools import chain, compress, repeat
+from itertools import chain, compress, count, repeat
 from operator import attrgetter, is_
 from typing import Any, NamedTuple
 
@@ -41,12 +42,20 @@ class Cells(NamedTuple):
     @classmethod
     def of(cls, cells: Sequence[Cell]) -> "Cells":
         """Return the column that has these cells in its rows."""
-        codes = {cell: code for code, cell in enumerate(dict.fromkeys(cells))}
-        return cls(np.fromiter(map(codes.__getitem__, cells), np.intp, len(cells)), list(codes))
+        codes: dict[Cell, int] = defaultdict(count().__next__)
+        numbers = np.fromiter(map(codes.__getitem__, cells), np.intp, len(cells))
+        return cls(numbers, list(codes))
 
     def at(self, rows: Integers) -> list[Cell]:
         """Return the cells of some rows."""
         return list(map(self.distinct.__getitem__, self.codes[rows].tolist()))
+
+    def replaced(self, rows: Integers, others: "Cells") -> "Cells":
+        """Return a column in which some rows have the cells of a shorter column."""
+        both = Cells.of([*self.distinct, *others.distinct])
+        codes = both.codes.take(self.codes)
+        codes[rows] = both.codes[len(self.distinct) :].take(others.codes)
+        return Cells(codes, both.distinct)
 
     def irregular(self) -> Mask:
         """Return the rows whose lines must be parsed."""

@@ -7,9 +7,10 @@ consists of word characters. Each text is followed by a line feed.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
-from itertools import repeat
+from itertools import compress, groupby, repeat
+from operator import contains, getitem, ne
 
 import numpy as np
 import pyarrow as pa
@@ -19,7 +20,7 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.buffers import Strings, flags_of, string_array
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, containing, lengths_of, objects_of
+from millstream_server.logs.columns.lists import Objects, lengths_of, mask_of, objects_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.formats.text import COLOUR
 
@@ -30,6 +31,7 @@ _WORD_CODE = ord("\N{FEMININE ORDINAL INDICATOR}")
 _SPACE_CODE = ord("\N{NO-BREAK SPACE}")
 _OTHER_CODE = ord("\N{CURRENCY SIGN}")
 _BYTE_ORDER_MARK = "\ufeff"
+_COLOUR_STARTS = ("\x1b", "#033")
 
 
 class CharacterClass:
@@ -37,6 +39,11 @@ class CharacterClass:
 
     def __init__(self, pattern: str) -> None:
         self._table = bytes(bool(re.fullmatch(pattern, character)) for character in _LATIN_1)
+
+    @property
+    def regex(self) -> str:
+        """The class in RE2's syntax, for a binary array of codes."""
+        return class_regex(compress(range(256), self._table))
 
     def of(self, codes: Codes) -> Mask:
         """Return which codes belong to the class."""
@@ -52,6 +59,11 @@ class Texts:
     def __len__(self) -> int:
         return len(self.items)
 
+    @property
+    def objects(self) -> Objects:
+        """A new array of the texts."""
+        return objects_of(self.items, len(self))
+
     @cached_property
     def joined(self) -> str:
         """All texts, each followed by a line feed."""
@@ -65,7 +77,17 @@ class Texts:
     @cached_property
     def codes(self) -> Codes:
         """The code of each character in ``joined``."""
-        return codes_of(self.joined)
+        others = np.flatnonzero(~mask_of(map(str.isascii, self.items)))
+        if not len(others):
+            return np.frombuffer(self.joined.encode("ascii"), np.uint8)
+        # One wide character would make Python widen all the joined texts.
+        wide = self.take(others)
+        narrow = str(_codes_of(wide.joined).data, "latin-1")
+        items = self.objects
+        bounds = wide.bounds.tolist()
+        own = map(narrow.__getitem__, map(slice, bounds, (wide.bounds[1:] - 1).tolist()))
+        items[others] = objects_of(own, len(others))
+        return np.frombuffer("\n".join([*items.tolist(), ""]).encode("latin-1"), np.uint8)
 
     @cached_property
     def array(self) -> pa.Array:
@@ -76,20 +98,31 @@ class Texts:
         """Return the texts whose first character, or else whose line feed, is in a class."""
         return characters.of(self.codes[self.bounds[:-1]])
 
+    def containing(self, parts: Iterable[str]) -> Mask:
+        """Return the texts that contain any of some parts, which must be ASCII."""
+        found = np.zeros(len(self), bool)
+        for part in parts if len(self) else ():
+            if stringzilla.find(self.codes.data, part.encode()) >= 0:
+                found |= mask_of(map(contains, self.items, repeat(part)))
+        return found
+
     def take(self, indexes: Integers) -> "Texts":
         """Return some of the texts."""
         return Texts(list(map(self.items.__getitem__, indexes.tolist())))
 
     def slices(self, starts: Integers, ends: Integers) -> list[str]:
-        """Return parts of ``joined``."""
-        return list(map(self.joined.__getitem__, map(slice, starts.tolist(), ends.tolist())))
+        """Return parts of the texts, given their positions in ``joined``."""
+        indexes = self.indexes_at(starts)
+        own_starts = starts - self.bounds[indexes]
+        parts = map(slice, own_starts.tolist(), (own_starts + ends - starts).tolist())
+        return list(map(getitem, self.take(indexes).items, parts))
 
     def indexes_at(self, positions: Integers) -> Integers:
         """Return the index of the text at each position."""
         return self.bounds.searchsorted(positions, "right") - 1
 
 
-def codes_of(text: str) -> Codes:
+def _codes_of(text: str) -> Codes:
     """Return the code of each character."""
     try:
         return np.frombuffer(text.encode("latin-1"), np.uint8)
@@ -108,17 +141,36 @@ def _class_code(character: str) -> int:
     return _SPACE_CODE if character.isspace() else _OTHER_CODE
 
 
+def class_regex(codes: Iterable[int]) -> str:
+    """Return the class of some codes in RE2's syntax."""
+    by_distance = groupby(enumerate(sorted(codes)), lambda pair: pair[1] - pair[0])
+    runs = [[code for _, code in run] for _, run in by_distance]
+    return "[" + "".join(rf"\x{run[0]:02x}-\x{run[-1]:02x}" for run in runs) + "]"
+
+
 def matching(array: pa.Array, pattern: str) -> Mask:
     """Return the items in which RE2 finds a pattern. In a binary array, a byte is a character."""
     return flags_of(pc.match_substring_regex(array, pattern))
 
 
-def visible_texts(texts: Objects) -> tuple[Objects, Mask]:
+def visible(items: Iterable[str]) -> tuple[Texts, Mask]:
     """Return ``visible_text`` for each text, and which texts had colour codes."""
-    suspects = np.flatnonzero(containing(texts.tolist(), ("\x1b", "#033")))
-    plain = texts.copy()
-    plain[suspects] = objects_of(map(COLOUR.sub, repeat(""), texts[suspects]), len(suspects))
+    texts = Texts(list(map(str.rstrip, items, repeat("\r\n"))))
+    may_have_mark = texts.codes[texts.bounds[:-1]] == _OTHER_CODE
+    suspects = np.flatnonzero(texts.containing(_COLOUR_STARTS) | may_have_mark)
     is_coloured = np.zeros(len(texts), bool)
-    is_coloured[suspects] = plain[suspects] != texts[suspects]
-    unmarked = map(str.removeprefix, plain.tolist(), repeat(_BYTE_ORDER_MARK))
-    return objects_of(map(str.rstrip, unmarked, repeat("\r\n")), len(texts)), is_coloured
+    if not len(suspects):
+        return texts, is_coloured
+    own = texts.take(suspects).items
+    plain = list(map(COLOUR.sub, repeat(""), own))
+    is_coloured[suspects] = mask_of(map(ne, plain, own))
+    unmarked = map(str.removeprefix, plain, repeat(_BYTE_ORDER_MARK))
+    changed = texts.objects
+    changed[suspects] = objects_of(map(str.rstrip, unmarked, repeat("\r\n")), len(own))
+    return Texts(changed.tolist()), is_coloured
+
+
+def visible_texts(items: Objects) -> tuple[Objects, Mask]:
+    """Like ``visible``, for an array."""
+    texts, is_coloured = visible(items.tolist())
+    return texts.objects, is_coloured

@@ -1,6 +1,6 @@
 """Counts the matching rows of a block for a ``GroupCollector``. No I/O.
 
-The cells of the counted fields group most rows. Only a row with an irregular cell, such as an
+The values of the counted fields group most rows. Only a row with an irregular cell, such as an
 array, goes to the collector's ``add``.
 
 The limits apply before the work. In a count by client address, for example, one call takes only
@@ -14,6 +14,7 @@ import numpy as np
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
+from millstream_server.search.scan.counted_cells import counted_table
 from millstream_server.search.scan.counting.columns import GroupedRows, at_borders
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.selected_rows import SelectedRows
@@ -62,7 +63,7 @@ def count_matches(collector: CountSink, rows: SelectedRows, short_label_factor: 
     if input_count:
         rows = rows.nearest(_MEASURED_VALUES_MAX // input_count)
     names, as_numbers = counted_fields(count)
-    table = rows.table(names, as_numbers)
+    table = counted_table(rows, names, as_numbers)
     is_irregular = np.zeros(len(rows), bool)
     for name in names:
         is_irregular |= table.cells(name).irregular()

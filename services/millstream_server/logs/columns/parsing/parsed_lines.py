@@ -12,7 +12,14 @@ from itertools import repeat
 
 import numpy as np
 
-from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, main_value
+from millstream_server.logs.columns.cells import (
+    IRREGULAR,
+    Cell,
+    cell_of,
+    counted_cell,
+    main_value,
+    outermost_level,
+)
 from millstream_server.logs.columns.lists import (
     Objects,
     containing,
@@ -40,6 +47,9 @@ from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS,
 
 # Each dot in a name doubles the number of places that may hold the field.
 _DOTS_MAX = 7
+_COUNTED_PREFIX = "\0counted:"
+# If the outermost layers leave at most one in this many levels open, those lines are parsed apart.
+_LINES_PER_OPEN_LEVEL_MIN = 3
 _CellReader = Callable[[LineField, ParsedLine], Cell]
 
 
@@ -63,10 +73,22 @@ class ParsedLines:
 
     def cells(self, name: str) -> Cells:
         """Return ``cell_of`` for each line, for a field that ``has_cells``. The cells of a huge
-        line are irregular."""
-        if name not in self._cells:
-            self._cells[name] = self._extract(LineField(name), cell_of)
-        return self._cells[name]
+        line are irregular. The name may also be a ``counted_field``."""
+        if name in self._cells:
+            return self._cells[name]
+        if name == counted_field(LEVEL.name):
+            cells = self._counted_levels()
+        elif name.startswith(_COUNTED_PREFIX):
+            cells = self.counted_cells(name.removeprefix(_COUNTED_PREFIX))
+        else:
+            cells = self._extract(LineField(name), cell_of)
+        self._cells[name] = cells
+        return cells
+
+    def counted_cells(self, name: str, further_places: Iterable[Place] = ()) -> Cells:
+        """Return ``counted_cell`` for each line. A field that is not only found by its name needs
+        the places of its other values."""
+        return self._extract(LineField(name), counted_cell, further_places)
 
     def main_values(self, name: str) -> Cells:
         """Return ``main_value`` for each line, like ``cells``."""
@@ -92,7 +114,7 @@ class ParsedLines:
     def free_texts(self) -> Objects:
         """``ParsedLine.free_text`` of each line."""
         texts = self.layers.texts.copy()
-        for group in filter(is_json, self.layers.depths[0] if self.layers.depths else ()):
+        for group in filter(is_json, self.layers.outermost):
             texts[group.rows] = np.where(mask_of(group.inner), group.inner, "")
         return texts
 
@@ -121,8 +143,29 @@ class ParsedLines:
         chains, _ = group_rows(len(self), columns)
         return chains + 1
 
-    def _extract(self, field: LineField, read: _CellReader) -> Cells:
-        inputs = FieldInputs(field, len(self))
+    def _counted_levels(self) -> Cells:
+        """Most lines state their level in the outermost layer, which no pair, inner layer or header
+        can override."""
+        inputs = FieldInputs(LEVEL, len(self))
+        group_numbers = np.zeros(len(self), np.intp)
+        for number, group in enumerate(self.layers.outermost):
+            group_numbers[group.rows] = number
+            for place in () if group.format.is_wrapper else layer_places(group, LEVEL):
+                inputs.add(place)
+        no_rows = np.zeros(0, np.intp)
+        stated = inputs.cells([group_numbers], no_rows, lambda row: outermost_level(self.line(row)))
+        open_rows = np.flatnonzero(identical_to(stated.distinct, None)[stated.codes])
+        if not len(open_rows):
+            return stated
+        if self.layers.has_depths or _LINES_PER_OPEN_LEVEL_MIN * len(open_rows) > len(self):
+            return self.counted_cells(LEVEL.name)
+        others = ParsedLines(self.raw.take(open_rows))
+        return stated.replaced(open_rows, others.counted_cells(LEVEL.name))
+
+    def _extract(
+        self, field: LineField, read: _CellReader, further_places: Iterable[Place] = ()
+    ) -> Cells:
+        inputs = FieldInputs(field, len(self), has_any_text=read is counted_cell)
         chains = np.zeros(len(self), np.intp)
         has_own_member = np.zeros(len(self), bool)
         is_implied = np.zeros(len(self), bool)
@@ -132,13 +175,18 @@ class ParsedLines:
                     chains[rows] = self._chains[rows]
                     has_own_member[rows] |= depth == 0 and group.format is JSON
                     is_implied[rows] |= not group.spells_names
-        for place in (*self.pairs.places(field.names), *self._header_places(field)):
+        for place in (
+            *self.pairs.places(field.names),
+            *self._header_places(field),
+            *further_places,
+        ):
             inputs.add(place)
         # The parser skips the inner layers of such lines, unless their text may name the field.
         may_skip = np.flatnonzero(is_implied & (has_own_member | (not field.is_in_formats)))
         is_named = np.zeros(len(self), np.int8)
-        texts = self.free_texts[may_skip].tolist()
-        is_named[may_skip] = containing(texts, FIELD_SIGNS) & containing(texts, field.naming_texts)
+        if len(may_skip):
+            may_skip = may_skip[containing(self.free_texts[may_skip].tolist(), FIELD_SIGNS)]
+            is_named[may_skip] = containing(self.free_texts[may_skip].tolist(), field.naming_texts)
         unsure = np.flatnonzero(self.layers.is_unsure)
         is_huge = self.raw.is_huge
 
@@ -156,6 +204,11 @@ class ParsedLines:
             decoded = map(bytes.decode, present, repeat("utf-8"), repeat("replace"))
             inputs[sets[has_value]] = objects_of(decoded, int(has_value.sum()))
             yield Place(np.arange(len(self)), inputs.tolist(), headers.codes)
+
+
+def counted_field(name: str) -> str:
+    """Return the name of a column that has ``counted_cell`` for a field that ``has_cells``."""
+    return _COUNTED_PREFIX + name
 
 
 def has_cells(name: str) -> bool:

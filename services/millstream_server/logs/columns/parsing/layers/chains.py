@@ -6,11 +6,12 @@ the inner texts of all groups at depth 0, and its requests have no format, so th
 """
 
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from itertools import repeat
 
 import numpy as np
 
-from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import (
     Objects,
@@ -28,7 +29,7 @@ from millstream_server.logs.columns.parsing.members.json_decoding import decode_
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.columns.texts import CharacterClass, Texts, visible_texts
+from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
 from millstream_server.logs.line.formats.json_object import parse_object
 from millstream_server.logs.line.layers import LAYERS_MAX
 
@@ -36,36 +37,57 @@ _OBJECT_START = CharacterClass(r"[\s{]")
 
 
 class LayerChains:
-    """``ParsedLine.layers`` for each line."""
+    """``ParsedLine.layers`` for each line. The inner layers are found on first use."""
 
     def __init__(self, lines: RawLines) -> None:
         self._row_count = len(lines)
-        #: The lines about which this object says nothing, because only the parser can read them.
-        self.is_unsure: Mask = lines.is_huge
+        self._is_unsure = lines.is_huge
         #: ``ParsedLine.text``. It may be empty instead for a JSON object or an unsure line.
         self.texts: Objects = np.full(len(lines), "", object)
-        #: The groups at each depth. A line is in at most one group of a depth.
-        self.depths: list[list[LayerGroup]] = []
-        groups = self._outermost(lines)
+        #: The groups at depth 0.
+        self.outermost = self._outermost(lines)
+
+    @cached_property
+    def depths(self) -> list[list[LayerGroup]]:
+        """The groups at each depth. A line is in at most one group of a depth."""
+        depths: list[list[LayerGroup]] = []
+        groups = self.outermost
         texts = self.texts
         while groups:
-            self.depths.append(groups)
-            if len(self.depths) == LAYERS_MAX:
+            depths.append(groups)
+            if len(depths) == LAYERS_MAX:
                 break
             groups, texts = self._within(groups, texts)
+        return depths
+
+    @property
+    def has_depths(self) -> bool:
+        """True if the inner layers have been found."""
+        return "depths" in vars(self)
+
+    @property
+    def is_unsure(self) -> Mask:
+        """The lines about which this object says nothing, because only the parser can read them."""
+        _ = self.depths  # An inner layer can be the reason.
+        return self._is_unsure
 
     def _outermost(self, lines: RawLines) -> list[LayerGroup]:
+        values = objects_of(listed(lines.values, b""), len(lines))
+        is_left = ~self._is_unsure
+        groups: list[LayerGroup] = []
         # JSON is decoded from the stored bytes, which saves converting them to text.
-        rows = np.flatnonzero(lines.starting_with(b"{") & ~self.is_unsure)
-        objects, indexes = decode_objects(_values(lines, rows))
-        groups = list(json_groups(rows[indexes], objects))
-        is_left = ~self.is_unsure
-        is_left[rows[indexes]] = False
+        rows = np.flatnonzero(lines.starting_with(b"{") & is_left)
+        if len(rows):
+            objects, indexes = decode_objects(values[rows].tolist())
+            groups += json_groups(rows[indexes], objects)
+            is_left[rows[indexes]] = False
         rows = np.flatnonzero(is_left)
-        decoded = map(bytes.decode, _values(lines, rows), repeat("utf-8"), repeat("replace"))
-        texts, _ = visible_texts(objects_of(decoded, len(rows)))
-        self.texts[rows] = texts
-        return groups + self._recognized(rows, Texts(texts.tolist()))
+        if len(rows):
+            decoded = map(bytes.decode, values[rows].tolist(), repeat("utf-8"), repeat("replace"))
+            texts, _ = visible(decoded)
+            self.texts[rows] = texts.objects
+            groups += self._recognized(rows, texts)
+        return groups
 
     def _within(
         self, outer: Sequence[LayerGroup], outer_texts: Objects
@@ -73,19 +95,21 @@ class LayerChains:
         """Return the groups at the next depth, and the text of each row in which they lie."""
         rows = rows_in(outer)
         inner = np.concatenate([group.inner for group in outer])
-        has_inner = mask_of(inner)
+        has_inner = inner.astype(bool)
         rows = rows[has_inner]
         inner = inner[has_inner]
-        visible, is_coloured = visible_texts(inner)
-        # Such a colour code can hide a name from `LineField.may_be_named_in`.
-        self.is_unsure[rows[is_coloured]] = True
         # A format that only describes its text would be found in that text again.
         is_last = inner == outer_texts[rows]
-        self.is_unsure[rows[is_last][visible[is_last] != inner[is_last]]] = True
+        if is_last.any():
+            last, _ = visible(inner[is_last].tolist())
+            self._is_unsure[rows[is_last][last.objects != inner[is_last]]] = True
         rows = rows[~is_last]
+        own, is_coloured = visible(inner[~is_last].tolist())
+        # Such a colour code can hide a name from `LineField.may_be_named_in`.
+        self._is_unsure[rows[is_coloured]] = True
         texts: Objects = np.full(self._row_count, "", object)
-        texts[rows] = visible[~is_last]
-        groups = self._recognized(rows, Texts(texts[rows].tolist()))
+        texts[rows] = own.objects
+        groups = self._recognized(rows, own)
         has_no_format = self._mask(rows) & ~self._mask(rows_in(groups))
         groups = [*map(_HeldWrappers(outer, self._row_count).among, groups)]
         groups += _after_times(outer, texts, has_no_format)
@@ -116,7 +140,7 @@ class LayerChains:
             try:
                 fields = parse_object(texts.items[index])
             except RecursionError:
-                self.is_unsure[rows[index]] = True
+                self._is_unsure[rows[index]] = True
             else:
                 if fields is not None:
                     parsed[index] = fields
@@ -126,10 +150,6 @@ class LayerChains:
         mask = np.zeros(self._row_count, bool)
         mask[rows] = True
         return mask
-
-
-def _values(lines: RawLines, rows: Integers) -> list[bytes]:
-    return listed(lines.values if len(rows) == len(lines) else taken(lines.values, rows), b"")
 
 
 class _HeldWrappers:

@@ -5,26 +5,29 @@ from itertools import repeat
 
 import numpy as np
 
+from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import mask_of, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.columns.parsing.layers.json_formats import with_messages
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
 from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames, PairTokens
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.columns.texts import CharacterClass, Texts
+from millstream_server.logs.columns.texts import CharacterClass, Texts, matching
 from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT, unescaped
 from millstream_server.logs.line.layers import LOGFMT, logfmt_layer
 
-_WORD_END = CharacterClass(r"[\n =]")
+_NAME = CharacterClass(r"[\w.-]").regex
+_BARE = CharacterClass(r'[^\s"]').regex
+_PAIR = rf'{_NAME}+=(?:"(?:[^"\\]|\\(?s:.))*"|{_BARE}*)'
+# ``WHOLE_LOGFMT`` for ``Texts.array``.
+_WHOLE = rf"^{_PAIR}(?: +{_PAIR})* *\n$"
+# Compiling the pattern takes longer than testing fewer texts in Python's engine.
+_RE2_TEXTS_MIN = 512
 
 
 def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
     """Yield the layers of the texts that are logfmt. ``rows`` has the row of each text."""
-    # The first word must have an equals sign.
-    stops = np.flatnonzero(_WORD_END.of(texts.codes))
-    indexes = np.flatnonzero(texts.codes[stops[stops.searchsorted(texts.bounds[:-1])]] == ord("="))
-    candidates = texts.take(indexes).items
-    indexes = indexes[mask_of(map(WHOLE_LOGFMT.fullmatch, candidates))]
+    indexes = np.flatnonzero(consist_of_pairs(texts))
     if not len(indexes):
         return
     names = PairNames(texts.take(indexes))
@@ -38,6 +41,13 @@ def logfmt_groups(rows: Integers, texts: Texts) -> Iterator[LayerGroup]:
         yield group.only(has_message)
     others = indexes[needs_parser]
     yield from groups_of(rows[others], list(map(logfmt_layer, texts.take(others).items)))
+
+
+def consist_of_pairs(texts: Texts) -> Mask:
+    """Return the texts that ``WHOLE_LOGFMT`` matches."""
+    if len(texts) < _RE2_TEXTS_MIN:
+        return mask_of(map(WHOLE_LOGFMT.fullmatch, texts.items))
+    return matching(texts.array, _WHOLE)
 
 
 class ExactPairs(FlatMembers):

@@ -14,9 +14,11 @@ tests. Python has no public parser for its patterns, so any unknown part relaxes
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
-from itertools import groupby, product
+from itertools import product
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
+
+from millstream_server.logs.columns.texts import class_regex
 
 #: The name of an operation, and its arguments.
 _Node = tuple[Any, Any]
@@ -27,6 +29,7 @@ ZEROED = "0123456789abcdef"
 _ALL_CODES = bytes(range(256)).decode("latin-1")
 _ANY_TEXT = r"[\x00-\xff]*"
 _NOTHING = r"[^\x00-\xff]"
+_OR_END = "|$"
 _CHARACTERS = ("LITERAL", "NOT_LITERAL", "IN", "ANY")
 _REPEATS = ("MAX_REPEAT", "MIN_REPEAT", "POSSESSIVE_REPEAT")
 _ASSERTIONS = ("ASSERT", "ASSERT_NOT", "AT")
@@ -46,6 +49,11 @@ def relaxed(pattern: re.Pattern[str]) -> str:
         for are_set in product((False, True), repeat=len(tested))
     ]
     return f"^{_any_of([case.sequence(tree, is_last=True) for case in cases])}"
+
+
+def for_whole_texts(relaxed_pattern: str) -> str:
+    """Return a relaxed pattern that no longer matches mere starts, which RE2 runs faster."""
+    return relaxed_pattern.replace(f"]{_OR_END})", "])")
 
 
 class _Translation:
@@ -134,10 +142,7 @@ def _character_class(operation: Any, argument: Any, flags: int) -> str:
     characters = set(_compiler.compile(tree, flags).findall(_ALL_CODES))
     if not characters.isdisjoint(ZEROED):
         characters.add("0")
-    codes = sorted(map(ord, characters))
-    runs = [list(run) for _, run in groupby(enumerate(codes), lambda pair: pair[1] - pair[0])]
-    ranges = "".join(rf"\x{run[0][1]:02x}-\x{run[-1][1]:02x}" for run in runs)
-    return f"(?:[{ranges}]|$)"
+    return f"(?:{class_regex(map(ord, characters))}{_OR_END})"
 
 
 def _nodes_in(part: Any) -> Iterator[tuple[str, Any]]:

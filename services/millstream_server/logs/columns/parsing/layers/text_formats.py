@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Sequence, Set
 from functools import partial
 from itertools import compress, repeat
-from operator import getitem, itemgetter
+from operator import attrgetter, getitem, itemgetter
 
 import numpy as np
 
@@ -17,7 +17,7 @@ from millstream_server.logs.columns.buffers import taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import Objects, identical_to, mask_of, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
-from millstream_server.logs.columns.parsing.layers.relaxed_patterns import relaxed
+from millstream_server.logs.columns.parsing.layers.relaxed_patterns import for_whole_texts, relaxed
 from millstream_server.logs.columns.parsing.layers.text_starts import TextStarts
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
 from millstream_server.logs.columns.table import Integers
@@ -33,9 +33,12 @@ from millstream_server.logs.line.layers import (
     text_layer,
 )
 
-# Preparing RE2 takes longer than trying all formats on fewer texts in Python's engine.
-_RE2_TEXTS_MIN = 128
+# Grouping the starts takes longer than trying all formats on fewer texts in Python's engine.
+_RE2_TEXTS_MIN = 24
+# Arrow compiles a pattern for each call, which only this many times more texts repay.
+_COMPILING_FACTOR = 16
 _SAMPLE_TEXTS = 16
+_TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
 
 
@@ -43,41 +46,42 @@ def text_groups(rows: Integers, texts: Texts, is_wanted: Mask) -> Iterator[Layer
     """Yield the layers of the wanted texts that have a text format. ``rows`` has their rows."""
     starts = TextStarts(texts) if is_wanted.sum() >= _RE2_TEXTS_MIN else None
     is_remaining = is_wanted.copy()
-    for number, compiled in enumerate(compiled_formats(only_wrappers=False)):
+    formats = compiled_formats(only_wrappers=False)
+    for number in starts.format_numbers() if starts else range(len(formats)):
+        compiled = formats[number]
         indexes: Integers = np.flatnonzero(
             is_remaining & starts.may_have(number) if starts else is_remaining
         )
         if not len(indexes):
             continue
         indexes = _without_hopeless(compiled.pattern, texts, indexes)
-        candidates = texts.take(indexes).items
-        results = list(map(compiled.pattern.match, candidates))
+        results = list(map(compiled.pattern.match, texts.take(indexes).items))
         indexes = indexes[mask_of(results)]
         if len(indexes):
             is_remaining[indexes] = False
-            matched = list(compress(candidates, results))
-            yield from _groups(compiled, rows[indexes], matched, list(filter(None, results)))
+            yield from _groups(compiled, rows[indexes], list(filter(None, results)))
 
 
 def _without_hopeless(pattern: re.Pattern[str], texts: Texts, indexes: Integers) -> Integers:
     """If a pattern rejects most of a sample, let RE2 reject the other texts, which is faster."""
-    if len(indexes) < _RE2_TEXTS_MIN:
+    if len(indexes) < _COMPILING_FACTOR * _RE2_TEXTS_MIN:
         return indexes
     sample = texts.take(indexes[:: 1 + len(indexes) // _SAMPLE_TEXTS]).items
     if 2 * mask_of(map(pattern.match, sample)).sum() > len(sample):
         return indexes
-    return indexes[matching(taken(texts.array, indexes), relaxed(pattern))]
+    return indexes[matching(taken(texts.array, indexes), for_whole_texts(relaxed(pattern)))]
 
 
 def _groups(
-    compiled: CompiledFormat, rows: Integers, texts: list[str], matches: list[re.Match[str]]
+    compiled: CompiledFormat, rows: Integers, matches: list[re.Match[str]]
 ) -> Iterator[LayerGroup]:
     members = _MatchedGroups(compiled, matches)
-    ends = map(slice, map(re.Match.end, matches), repeat(None))
-    inner = objects_of(map(getitem, texts, ends), len(texts))
-    messages = members.named(MESSAGE)
-    if messages is not None:
-        inner = np.where(identical_to(messages, MISSING), inner, messages)
+    inner = members.named(MESSAGE)
+    if inner is None:
+        inner = _rests(matches)
+    else:
+        has_no_message = identical_to(inner, MISSING)
+        inner[has_no_message] = _rests(list(compress(matches, has_no_message.tolist())))
     group = LayerGroup(
         compiled.format,
         rows,
@@ -90,16 +94,26 @@ def _groups(
     needs_parser = np.zeros(len(rows), bool)
     for name in filter(compiled.pattern.groupindex.__contains__, PARSED_GROUPS):
         needs_parser |= mask_of(map(itemgetter(name), matches))
+    if not needs_parser.any():
+        yield group
+        return
     if not needs_parser.all():
         yield group.only(~needs_parser)
     parse = partial(text_layer, only_wrappers=False)
-    yield from groups_of(rows[needs_parser], list(map(parse, compress(texts, needs_parser))))
+    texts = map(_TEXT, compress(matches, needs_parser.tolist()))
+    yield from groups_of(rows[needs_parser], list(map(parse, texts)))
+
+
+def _rests(matches: Sequence[re.Match[str]]) -> Objects:
+    """Return the text after each match."""
+    ends = map(slice, map(re.Match.end, matches), repeat(None))
+    return objects_of(map(getitem, map(_TEXT, matches), ends), len(matches))
 
 
 def _ranks(row: TextFormat, matches: Sequence[re.Match[str]]) -> Objects | None:
     if row.codes is None:
         return None
-    codes = list(map(itemgetter(row.codes.group), matches))
+    codes = list(map(itemgetter(matches[0].re.groupindex[row.codes.group]), matches))
     ranks = {code: rank_of_code(row.name, code) for code in set(codes)}
     known = {code: rank for code, rank in ranks.items() if rank is not None}
     return objects_of(map(known.get, codes, repeat(MISSING)), len(codes))
@@ -128,6 +142,8 @@ class _MatchedGroups(FlatMembers):
         for group in (group for group, own_name in self._compiled.groups if own_name == name):
             number = self._compiled.pattern.groupindex[group]
             texts = list(map(itemgetter(number), self._matches))
+            if values is not None and not any(texts):
+                continue
             own = objects_of(map(_AS_MISSING.get, texts, texts), len(texts))
             values = own if values is None else np.where(identical_to(own, MISSING), values, own)
         return values

@@ -5,8 +5,7 @@ of access lines begin with ``00.0.0.0 - - [00/J0n/0000:00:00:00 +0000``. RE2 tes
 start against all formats at once.
 """
 
-from functools import cache
-from itertools import chain
+from functools import cache, lru_cache
 from typing import Any
 
 import numpy as np
@@ -15,7 +14,6 @@ import stringzilla
 
 from millstream_server.logs.columns.buffers import listed, slice_codes
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import integers_of, lengths_of, mask_of
 from millstream_server.logs.columns.parsing.layers.relaxed_patterns import ZEROED, relaxed
 from millstream_server.logs.columns.texts import Texts
 from millstream_server.logs.line.layers import compiled_formats
@@ -23,6 +21,7 @@ from millstream_server.logs.line.layers import compiled_formats
 _START_LENGTH = 40
 _ZEROS = bytes.maketrans(ZEROED.encode(), b"0" * len(ZEROED))
 _MEMORY_BYTES = 16 << 20
+_CACHED_STARTS = 4096
 
 
 class TextStarts:
@@ -33,19 +32,27 @@ class TextStarts:
         ends = np.minimum(starts + _START_LENGTH, texts.bounds[1:])
         zeroed = memoryview(stringzilla.translate(texts.codes.data, _ZEROS))
         self._codes, distinct = slice_codes(zeroed, starts, ends)
-        results = list(map(_pattern_set().Match, listed(distinct, b"")))
+        flags = b"".join(map(_possible_formats, listed(distinct, b"")))
         format_count = len(compiled_formats(only_wrappers=False))
-        self._is_possible = np.zeros((len(results), format_count + 1), bool)
-        # The last pattern matches every text, so only a failure of RE2 gives no result.
-        is_known = mask_of(results)
-        self._is_possible[~is_known] = True
-        known = list(filter(None, results))
-        codes = np.flatnonzero(is_known).repeat(lengths_of(known))
-        self._is_possible[codes, integers_of(chain.from_iterable(known), len(codes))] = True
+        self._is_possible = np.frombuffer(flags, bool).reshape(-1, format_count)
+
+    def format_numbers(self) -> list[int]:
+        """Return the indexes in ``compiled_formats`` of the formats that any text may have."""
+        numbers: list[int] = np.flatnonzero(self._is_possible.any(axis=0)).tolist()
+        return numbers
 
     def may_have(self, format_number: int) -> Mask:
         """Return the texts that may have a format, given its index in ``compiled_formats``."""
         return self._is_possible[:, format_number].take(self._codes)
+
+
+@lru_cache(_CACHED_STARTS)
+def _possible_formats(start: bytes) -> bytes:
+    """Return a byte for each format, which is 1 if a text with this start may have it."""
+    numbers = range(len(compiled_formats(only_wrappers=False)))
+    # The last pattern matches every text, so only a failure of RE2 gives no result.
+    possible = _pattern_set().Match(start) or numbers
+    return bytes(map(possible.__contains__, numbers))
 
 
 @cache

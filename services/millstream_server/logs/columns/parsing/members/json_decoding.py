@@ -27,6 +27,8 @@ from millstream_server.logs.line.formats.json_object import (
 )
 
 _SAMPLE_LINES = 64
+# The lines of the sample are decoded twice, so it takes at most one in this many.
+_SAMPLE_STEP_MIN = 7
 _STRUCT_KEYS_MAX = 64
 # If more than one in this many lines has other keys than the sample, dicts are faster after all.
 _LINES_PER_MISFIT_MIN = 32
@@ -63,7 +65,8 @@ def _dict_in(value: bytes) -> Fields:
 def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
     """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
     Returns None if too many lines do not fit."""
-    sample = map(_dict_in, values[:: len(values) // _SAMPLE_LINES | 1])
+    step = max(_SAMPLE_STEP_MIN, len(values) // _SAMPLE_LINES | 1)
+    sample = map(_dict_in, values[::step])
     keys = tuple(dict.fromkeys(chain.from_iterable(sample)))
     if not 0 < len(keys) <= _STRUCT_KEYS_MAX:
         return None

@@ -115,8 +115,8 @@ class TextPairs:
     @cached_property
     def unsure(self) -> tuple[Integers, list[JsonObjects]]:
         """The indexes of the texts that the parser must read for every name, and its results."""
-        is_unsure = containing(self._texts.items, (_JSON_START, _UNICODE_ESCAPE))
-        if "\\" in self._texts.joined:
+        is_unsure = self._texts.containing((_JSON_START, _UNICODE_ESCAPE))
+        if self._texts.containing("\\").any():
             # Resolving an escape can change the name of a pair within a quoted value.
             tokens = self.tokens
             is_escaped = tokens.is_token & tokens.is_double_quoted & tokens.containing("\\")

@@ -22,6 +22,7 @@ from millstream_server.logs.columns.cells import (
     TEXT_LENGTH_MAX,
     Cell,
     CellReadings,
+    Mask,
     fits_cell,
 )
 from millstream_server.logs.columns.lists import (
@@ -36,6 +37,7 @@ from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.table import Cells, Integers, group_rows
 from millstream_server.logs.line.fields import ZERO_IDS, LineField
 from millstream_server.logs.line.formats.json_object import JsonNumber
+from millstream_server.logs.line.formats.stack_traces import STACK_KEY, stack_trace_in
 
 # The parser reads each line that has more values for a field.
 _VALUES_PER_LINE_MAX = 8
@@ -69,8 +71,10 @@ class Place(NamedTuple):
 class FieldInputs:
     """Collects the places of one field."""
 
-    def __init__(self, field: LineField, row_count: int) -> None:
+    def __init__(self, field: LineField, row_count: int, *, has_any_text: bool = False) -> None:
+        """``has_any_text`` means that the cells also hold the texts that fail ``fits_cell``."""
         self._field = field
+        self._has_any_text = has_any_text
         self._numbers: dict[Hashable, int] = defaultdict(count(1).__next__, {MISSING: 0})
         # For each place, the rows that have a value there, and the numbers of their inputs.
         self._places: list[tuple[Integers, Integers]] = []
@@ -115,11 +119,11 @@ class FieldInputs:
             return codes
         is_scalar = list(map(_SCALARS.__contains__, map(type, inputs)))
         texts = list(map(str, compress(inputs, is_scalar)))
-        fits = lengths_of(texts) <= TEXT_LENGTH_MAX
-        doubtful = np.flatnonzero(containing(texts, "\n") | ~mask_of(map(str.isascii, texts)))
-        fits[doubtful] = list(map(fits_cell, map(texts.__getitem__, doubtful.tolist())))
+        fits = np.ones(len(texts), bool) if self._has_any_text else _fitting(texts)
         special = {*_CONSTANTS, ZERO_IDS.get(self._field.name)}
         is_ordinary = fits & ~mask_of(map(special.__contains__, texts))
+        if STACK_KEY in self._field.names[1:]:  # This alias counts only for a stack trace.
+            is_ordinary &= mask_of(map(stack_trace_in, texts))
         scalars = np.flatnonzero(is_scalar)
         codes[scalars[~fits]] = _UNFIT
         ordinary = map(cells.__getitem__, compress(texts, is_ordinary.tolist()))
@@ -140,6 +144,14 @@ class FieldInputs:
             slots.codes[filled[own], own] = input_codes[numbers[is_kept]]
             filled[own] += 1
         return slots
+
+
+def _fitting(texts: Sequence[str]) -> Mask:
+    """Return ``fits_cell`` for each text."""
+    fits: Mask = lengths_of(texts) <= TEXT_LENGTH_MAX
+    doubtful = np.flatnonzero(containing(texts, "\n") | ~mask_of(map(str.isascii, texts)))
+    fits[doubtful] = list(map(fits_cell, map(texts.__getitem__, doubtful.tolist())))
+    return fits
 
 
 class _CellNumbers(defaultdict[Cell, int]):
