@@ -3,7 +3,7 @@
 The values of the counted fields group most rows. Only a row with an irregular cell, such as an
 array, goes to the collector's ``add``.
 
-The limits apply before the work. In a count by client address, for example, one call takes only
+The limits apply before the work. For the top client addresses, for example, one call takes only
 the rows up to the 25,000th distinct address, and the scan then sees whether the collector is full.
 """
 

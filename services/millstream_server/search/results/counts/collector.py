@@ -35,7 +35,9 @@ class CountCollector(GroupCollector):
         self.counting = counting = request.counts.counting
         self._interval_ms = counting.interval_ms
         self._origin_ms = counting.origin_ms
-        self._factor = 1 if counting.statistics else _SMALL_GROUPS_FACTOR
+        # Only a count that may be cut can have more groups than the broker's table holds.
+        may_be_cut = counting.top or counting.allow_cut
+        self._factor = _SMALL_GROUPS_FACTOR if may_be_cut and not counting.statistics else 1
         self._groups_max = self._factor * request.counts.groups_max
         # The labels of ``groups_max`` groups can have this length.
         self._label_length_max = (

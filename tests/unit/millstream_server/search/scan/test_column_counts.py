@@ -182,10 +182,10 @@ def test_a_scan_that_counts_in_bulk_can_stop_anywhere(seed, monkeypatch):
     )
 
 
-def count_in(values, field, **options):
+def count_in(values, field, top=0, **options):
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     data = framed(*(stored_batch(records[at : at + 10]) for at in range(0, len(values), 10)))
-    counts = {"counting": SearchCounting(fields=[field]), "groups_max": 99}
+    counts = {"counting": SearchCounting(fields=[field], top=top), "groups_max": 99}
     request = pb.SearchSpanRequest(end_offset=len(values), counts=counts, **options)
     return scan(BatchSource(data), request, bool)
 
@@ -207,8 +207,14 @@ def test_a_count_in_bulk_notices_a_field_that_only_one_line_has():
     ]
 
 
-@pytest.mark.parametrize(("length", "groups_max"), [(4, 3000), (200, 300)])
-def test_a_count_in_bulk_stops_when_it_has_too_many_groups(length, groups_max, monkeypatch):
-    monkeypatch.setattr(row_counts, "_GROUPS_MAX", 250)
-    response = count_in([b'{"n":"%0*d"}' % (length, number) for number in range(4000)], "n")
-    assert len(response.counts.groups) == response.remaining[0].start_offset < groups_max
+def test_a_count_in_bulk_stops_when_it_has_too_many_groups():
+    response = count_in([b'{"n":%d}' % number for number in range(9000)], "n")
+    assert len(response.counts.groups) == response.remaining[0].start_offset < 3000
+
+
+@pytest.mark.parametrize(("length", "group_count"), [(4, 1000), (200, 100)])
+def test_a_scan_for_the_top_takes_more_groups_if_they_are_short(length, group_count, monkeypatch):
+    monkeypatch.setattr(row_counts, "_GROUPS_MAX", 100)
+    values = [b'{"n":"%0*d"}' % (length, number) for number in range(1500)]
+    response = count_in(values, "n", top=10)
+    assert len(response.counts.groups) == response.remaining[0].start_offset == group_count
