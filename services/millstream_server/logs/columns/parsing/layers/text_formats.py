@@ -34,9 +34,9 @@ from millstream_server.logs.line.layers import (
 )
 
 # Grouping the starts takes longer than trying all formats on fewer texts in Python's engine.
-_RE2_TEXTS_MIN = 24
+_RE2_TEXTS_MIN = 12
 # Arrow compiles a pattern for each call, which only this many times more texts repay.
-_COMPILING_FACTOR = 16
+_COMPILING_FACTOR = 32
 _SAMPLE_TEXTS = 16
 _TEXT = attrgetter("string")
 _AS_MISSING = dict.fromkeys(ABSENT_VALUES, MISSING)
