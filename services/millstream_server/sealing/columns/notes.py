@@ -7,6 +7,8 @@ For example, a column of floats stores ``1.50`` as 1.5 with the note ``{"decimal
 """
 
 import re
+from collections.abc import Collection, Iterator
+from itertools import repeat
 
 import msgspec
 
@@ -78,17 +80,23 @@ def joined_cell(value: Value, note: Note) -> Cell:
     """Reverse ``split_cell``."""
     if note.irregular:
         return IRREGULAR
-    plain = as_readings(spelled(value, note.decimals) if note.text is None else note.text)
+    plain = as_readings(_spelled(value, note.decimals) if note.text is None else note.text)
     texts = note.also if note.derived else tuple(sorted(plain.texts + note.also))
     exists = plain.exists if note.exists is None else note.exists
     return as_cell(CellReadings(plain.value, texts, exists))
 
 
-def spelled(value: Value, decimals: int | None = None) -> str | None:
-    """Return the text of a stored value."""
-    if isinstance(value, float):
-        return repr(value).removesuffix(".0") if decimals is None else f"{value:.{decimals}f}"
-    return None if value is None else str(value)
+def spellings(values: Collection[Value]) -> Iterator[str]:
+    """Return the texts of stored values that have one type and no note."""
+    texts = map(str, values)
+    are_floats = isinstance(next(iter(values), None), float)
+    return map(str.removesuffix, texts, repeat(".0")) if are_floats else texts
+
+
+def _spelled(value: Value, decimals: int | None = None) -> str | None:
+    if value is None:
+        return None
+    return next(spellings([value])) if decimals is None else f"{value:.{decimals}f}"
 
 
 def _split_float(text: str) -> tuple[Value, Note]:
@@ -96,7 +104,9 @@ def _split_float(text: str) -> tuple[Value, Note]:
     if not found:
         return None, Note(text=text)
     number = float(text) or 0.0  # A dictionary may not keep -0.0 and 0.0 apart.
-    if spelled(number) == text:
+    if _spelled(number) == text:
         return number, NO_NOTE
     decimals = len(found[1] or "")
-    return number, Note(decimals=decimals) if spelled(number, decimals) == text else Note(text=text)
+    if _spelled(number, decimals) == text:
+        return number, Note(decimals=decimals)
+    return number, Note(text=text)

@@ -34,6 +34,7 @@ from millstream_server.sealing.columns.notes import (
     Note,
     Value,
     joined_cell,
+    spellings,
     split_cell,
 )
 from millstream_server.sealing.columns.schema import Kind
@@ -75,7 +76,7 @@ def joined_cells(
     is_plain = np.array([_without_suffix(note) == NO_NOTE for note in notes])[note_codes]
     is_plain &= ~identical_to(values, None)
     cells: Objects = np.full(len(values), None, object)
-    cells[is_plain] = _spelled(stored[is_plain])
+    cells[is_plain] = objects_of(spellings(stored[is_plain]), int(is_plain.sum()))
     for index in np.flatnonzero(~is_plain).tolist():
         cells[index] = joined_cell(values[index], _without_suffix(notes[note_codes[index]]))
     suffixes = objects_of(map(attrgetter("suffix"), notes), len(notes))[note_codes]
@@ -122,14 +123,7 @@ def _exact_values(texts: Objects, kind: Kind) -> tuple[Mask, Objects]:
     is_exact = mask_of(map(pattern.fullmatch, texts))
     numbers = objects_of(map(convert, texts[is_exact]), int(is_exact.sum()))
     # A dictionary may not keep -0.0 and 0.0 apart.
-    keeps_spelling = (_spelled(numbers) == texts[is_exact]) & (texts[is_exact] != "-0")
+    keeps_spelling = texts[is_exact] != "-0"
+    keeps_spelling &= mask_of(map(eq, spellings(numbers), texts[is_exact]))
     is_exact[is_exact] = keeps_spelling
     return is_exact, numbers[keeps_spelling]
-
-
-def _spelled(values: Objects) -> Objects:
-    """Return ``spelled`` for values of one type."""
-    texts = map(str, values)
-    if len(values) and isinstance(values[0], float):
-        texts = map(str.removesuffix, texts, repeat(".0"))
-    return objects_of(texts, len(values))
