@@ -88,6 +88,9 @@ class SealedLog(UnsealedLog):
 class ArchivedLog(SealedLog):
     """Each scan begins with an empty cache, and receives exactly the bytes that it misses."""
 
+    #: A broker ignores the request, because it never rewrites an archived file for a search.
+    may_need_refresh = False
+
     def restart_worker(self):
         super().restart_worker()
         #: The ``MissingRanges`` of each round trip.
@@ -105,7 +108,7 @@ class ArchivedLog(SealedLog):
             source = {"parquet": parquet.view(), "index": index.view()}
             result = self._scanner.scan(pb.ScanTask(request=request, archived=source), self.is_late)
             if result.HasField("response"):
-                assert not result.needs_refresh
+                assert self.may_need_refresh or not result.needs_refresh
                 return result.response
             self.downloads.append(
                 missing := msgpack.decode(result.missing.ranges, type=MissingRanges)

@@ -82,7 +82,7 @@ class SegmentUpload:
             aborted=aborted if self._aborted else None,
             tail_bytes=trailer.file_bytes - trailer.position,
             record_count=sum(group.row_count for group in rows.groups),
-            parser_version=rows.parser_version,
+            parser_version=rows.parser.version,
             epochs=self._epochs.entries,
         )
 

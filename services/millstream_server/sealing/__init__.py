@@ -2,5 +2,6 @@
 
 ``broker`` decides when to seal, and sends a job of ``format`` to a ``worker`` process. The worker
 turns batches into ``rows``, derives the field ``columns`` and the search ``index``, and writes the
-``parquet`` file. docs/design/sealing.md follows one segment through these steps.
+``parquet`` file. ``format_changes`` finds the rows whose columns another table of log formats makes
+outdated. docs/design/sealing.md follows one segment through these steps.
 """

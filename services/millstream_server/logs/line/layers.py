@@ -13,7 +13,7 @@ import msgspec
 from millstream_server.logs.line.formats.json_object import gathered, parse_object
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import parse_logfmt, parse_pairs
-from millstream_server.logs.line.formats.rows import Format, JsonFormat, TextFormat
+from millstream_server.logs.line.formats.rows import PATTERN_FLAGS, Format, JsonFormat, TextFormat
 from millstream_server.logs.line.formats.stack_traces import stack_trace_in
 from millstream_server.logs.line.formats.table import (
     ALIASES,
@@ -43,6 +43,8 @@ KEYED_ROWS = [
 ABSENT_VALUES = (None, "", "-")
 #: The groups of a text format whose content is parsed further.
 PARSED_GROUPS = ("_pairs", "_json")
+#: The form in which a wrapped text without a format is tried again, after its wrapper's time.
+TIMED_TEXT = "[{}] {}"
 _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
 # This also finds logfmt, JSON, and the invisible characters that could hide a format.
 _FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
@@ -119,7 +121,7 @@ def _after_time(wrapper: Layer, text: str) -> Layer | None:
     time = wrapper.fields.get("time")
     if type(time) is not str:
         return None
-    layer = text_layer(f"[{time}] {text}", only_wrappers=False)
+    layer = text_layer(TIMED_TEXT.format(time, text), only_wrappers=False)
     level = layer.fields.get("level") if layer else None
     return Layer(layer.format, {"level": level}, text) if layer and level else None
 
@@ -231,7 +233,7 @@ def text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
 def compiled_formats(*, only_wrappers: bool) -> list[CompiledFormat]:
     """Return the text formats, in the order in which they apply."""
     return [
-        CompiledFormat(re.compile(row.pattern, re.ASCII | re.DOTALL), row, list(row.groups.items()))
+        CompiledFormat(re.compile(row.pattern, PATTERN_FLAGS), row, list(row.groups.items()))
         for row in TEXT_FORMATS
         if row.is_wrapper or not only_wrappers
     ]

@@ -21,7 +21,7 @@ from itertools import accumulate
 from typing import NamedTuple, Protocol
 
 import google_crc32c
-from msgspec import Struct, msgpack
+from msgspec import Struct, field, msgpack
 
 from millstream.record import CorruptBatchError
 from millstream_server.storage.model.errors import NewerFormatError
@@ -103,13 +103,40 @@ class UndecodableBatch(Struct, frozen=True):
     reason: str
 
 
-class ParquetManifest(Struct, frozen=True):
+class ParserRecord(Struct, frozen=True):
+    """The parser that derived a file's field columns, nanoseconds and summaries."""
+
+    version: int
+    # The recording of its table of formats, which is empty for the table of release 0.4.0.
+    table: bytes = b""
+
+
+class ParquetManifest(Struct, frozen=True, omit_defaults=True):
     """The description of a Parquet file."""
 
     groups: tuple[RowGroup, ...]
     undecodable: tuple[UndecodableBatch, ...]
-    # The version of the line parser that derived the field columns and the nanoseconds.
-    parser_version: int
+    # Release 0.4.0 knows only its own table, and compares only this version. With another table,
+    # the number is 0, so that such a broker ignores the columns.
+    first_table_version: int = field(name="parser_version")
+    other_parser: ParserRecord | None = None
+
+    @classmethod
+    def of(
+        cls,
+        groups: Iterable[RowGroup],
+        undecodable: Iterable[UndecodableBatch],
+        parser: ParserRecord,
+    ) -> "ParquetManifest":
+        """Return the manifest of a new file."""
+        if parser.table:
+            return cls(tuple(groups), tuple(undecodable), 0, parser)
+        return cls(tuple(groups), tuple(undecodable), parser.version)
+
+    @property
+    def parser(self) -> ParserRecord:
+        """The parser with which the file was written."""
+        return self.other_parser or ParserRecord(self.first_table_version)
 
     @property
     def record_bytes(self) -> int:

@@ -22,6 +22,7 @@ from millstream_server.sealing.parquet.reader import SealedFile
 VALUE_SUMMARIES = "values"
 COUNT_SUMMARIES = "counts"
 STREAM_SUMMARIES = "streams"
+START_SUMMARIES = "starts"
 _COLUMNS_KEY = b"millstream.field_columns"
 
 
@@ -32,6 +33,8 @@ class Summaries(NamedTuple):
     counts: bytes
     #: Empty in an index that predates Loki's API. Such an index needs no refresh.
     streams: bytes
+    #: Empty if an earlier release has sealed the row group, which needs no refresh either.
+    starts: bytes
 
 
 class IndexParts(NamedTuple):
@@ -51,8 +54,8 @@ def footer_metadata(columns: Sequence[FieldColumn]) -> dict[bytes, bytes]:
 
 def field_columns(sealed: SealedFile) -> list[FieldColumn] | None:
     """Return a file's field columns, or None if another version of the parser derived them and the
-    nanoseconds."""
-    if sealed.manifest.parser_version != PARSER_VERSION:
+    nanoseconds. The table of formats may differ even so."""
+    if sealed.manifest.parser.version != PARSER_VERSION:
         return None
     return json.decode(sealed.metadata[_COLUMNS_KEY], type=list[FieldColumn])
 
@@ -65,6 +68,7 @@ def index_file(
         VALUE_SUMMARIES: [summary.values for summary in summaries],
         COUNT_SUMMARIES: [summary.counts for summary in summaries],
         STREAM_SUMMARIES: [summary.streams for summary in summaries],
+        START_SUMMARIES: [summary.starts for summary in summaries],
     }
     sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
     return encode_index(sealed.id, bitmaps, sections)
@@ -92,7 +96,8 @@ def read_index(
             summaries = None
             if values is not None and counts is not None:
                 streams = read_summaries(index, STREAM_SUMMARIES) or [b""] * len(values)
-                summaries = [*map(Summaries, values, counts, streams)]
+                starts = read_summaries(index, START_SUMMARIES) or [b""] * len(values)
+                summaries = [*map(Summaries, values, counts, streams, starts)]
             return IndexParts(index.bitmaps(), summaries), file.size()
     except (OSError, UnusableIndexError):
         return IndexParts(), 0

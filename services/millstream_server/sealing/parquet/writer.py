@@ -14,6 +14,7 @@ from millstream_server.sealing.format.manifest import (
     MAGIC,
     CorruptFileError,
     ParquetManifest,
+    ParserRecord,
     RowGroup,
     UndecodableBatch,
     encode_tail,
@@ -96,7 +97,7 @@ class SealedFileWriter:
     def finish(
         self,
         undecodable: Sequence[UndecodableBatch],
-        parser_version: int,
+        parser: ParserRecord,
         metadata: Mapping[bytes, bytes],
     ) -> SealedFile:
         """Complete the file, with ``metadata`` in its footer. The newly encoded records are decoded
@@ -105,7 +106,7 @@ class SealedFileWriter:
         empty_footer = empty_file(self._schema, {**version, **metadata}).removeprefix(MAGIC)
         footer = with_groups(empty_footer, self._entries)
         self._check_positions(pq.read_metadata(pa.BufferReader(MAGIC + footer)))
-        manifest = ParquetManifest(tuple(self._groups), tuple(undecodable), parser_version)
+        manifest = ParquetManifest.of(self._groups, undecodable, parser)
         self._target.write(encode_tail(manifest, footer, self._format_version))
         self._target.finish()
         sealed = SealedFile(self._target)

@@ -1,16 +1,16 @@
 """Rewrites consecutive segments as one sealed segment, to seal, merge, trim or refresh them.
 
 A sample of the lines determines the field columns. A first pass then reads only headers, to find
-those that must stay. The second pass writes the outline and the rows.
- They refer to each other only by offset, so placeholders and row groups merge
-independently. The job holds about two row groups in memory, and the index.
+those that must stay. The second pass writes the outline and the rows. They refer to each other only
+by offset, so placeholders and row groups merge independently. The job holds about two row groups in
+memory, and the index.
 
 For example, to trim a sealed segment at offset 1,500, the job drops the rows below that offset. It
 fills the placeholder that contains the offset, and seals its remaining records again. The later
 placeholders are copied, and so are the later row groups if the field columns stay the same.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from functools import lru_cache
 from itertools import chain, pairwise
 
@@ -21,7 +21,6 @@ from millstream_server.sealing.format.jobs import FailureKind, RewriteJob, Rewri
 from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.format.outline import OutlineBuilder, needed_headers
 from millstream_server.sealing.format.placeholders import is_placeholder, read_placeholder
-from millstream_server.sealing.parquet.derived import field_columns, read_index
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.sealing.rows.from_batches import BatchConverter
@@ -35,7 +34,8 @@ from millstream_server.sealing.worker.files.sources import (
     source_headers,
 )
 from millstream_server.sealing.worker.fill import PlaceholderFiller
-from millstream_server.sealing.worker.row_output import ReusableParts, RowOutput
+from millstream_server.sealing.worker.reuse import ReusableGroups
+from millstream_server.sealing.worker.row_output import RowOutput
 from millstream_server.sealing.worker.verify import ExpectedRows
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.erased_batches import erased_offsets
@@ -158,7 +158,7 @@ class _SegmentRewriter:
         batches are copied."""
         start_offset = self._job.start_offset
         rows_start = start_offset  # The rows from here on have not been copied yet.
-        reusable = self._reusable(source, sealed)
+        reusable = ReusableGroups(self._files, source.paths.index, sealed)
         undecodable = {batch.next_offset: batch for batch in sealed.manifest.undecodable}
         filler = PlaceholderFiller(sealed)
         for batch, header in source_batches(self._files, source):
@@ -184,21 +184,7 @@ class _SegmentRewriter:
             return bool(row_offsets(sealed, header))
         return is_placeholder(header) and header.base_offset < job.start_offset
 
-    def _reusable(self, source: SealedSource, sealed: SealedFile) -> list[ReusableParts]:
-        columns = field_columns(sealed)
-        (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
-        return [
-            ReusableParts(
-                columns,
-                bitmaps[number] if bitmaps else None,
-                summaries[number] if summaries and summaries[number].streams else None,
-            )
-            for number in range(len(sealed.groups))
-        ]
-
-    def _copy_rows(
-        self, sealed: SealedFile, reusable: Sequence[ReusableParts], offsets: range
-    ) -> None:
+    def _copy_rows(self, sealed: SealedFile, reusable: ReusableGroups, offsets: range) -> None:
         if not offsets:
             return
         for number in sealed.groups_in(offsets.start, offsets.stop):
@@ -206,7 +192,7 @@ class _SegmentRewriter:
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
             if is_whole and is_full(group.weight_bytes, self._job.group_bytes):
-                self._rows.add_group(sealed, number, reusable[number])
+                self._rows.add_group(sealed, number, reusable.parts_of(number))
             else:
                 self._rows.add(
                     self._read_records(sealed, number).between(offsets.start, offsets.stop)

@@ -7,7 +7,6 @@ one more column, only that field is extracted, and the bitmap and the compressed
 
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import NamedTuple
 
 import pyarrow as pa
 
@@ -25,7 +24,13 @@ from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nano
 from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import summarize_streams
 from millstream_server.sealing.columns.summaries import summarize_counts, summarize_values
-from millstream_server.sealing.format.manifest import FIRST_FORMAT_VERSION, UndecodableBatch
+from millstream_server.sealing.format.manifest import (
+    FIRST_FORMAT_VERSION,
+    ParserRecord,
+    UndecodableBatch,
+)
+from millstream_server.sealing.format_changes.recording import current_recording
+from millstream_server.sealing.format_changes.starts import summarize_starts
 from millstream_server.sealing.index.bitmaps import build_bitmap
 from millstream_server.sealing.index.layout import Bitmap
 from millstream_server.sealing.parquet.derived import Summaries, footer_metadata, index_file
@@ -37,15 +42,7 @@ from millstream_server.sealing.rows.groups import RecordRows, RowGrouper, is_ful
 from millstream_server.sealing.rows.lines import indexed_texts, lines_of
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.sealing.worker.files.job_files import TargetFile
-
-
-class ReusableParts(NamedTuple):
-    """What an earlier rewrite derived from a row group. A part that is None is derived again."""
-
-    # The field columns that the rows include, along with their nanoseconds.
-    columns: Sequence[FieldColumn] | None = None
-    bitmap: Bitmap | None = None
-    summaries: Summaries | None = None
+from millstream_server.sealing.worker.reuse import ReusableParts
 
 
 class RowOutput:
@@ -93,7 +90,8 @@ class RowOutput:
     def finish(self, undecodable: Sequence[UndecodableBatch]) -> SealedFile:
         """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
         self._flush()
-        sealed = self._writer.finish(undecodable, PARSER_VERSION, footer_metadata(self._columns))
+        parser = ParserRecord(PARSER_VERSION, current_recording())
+        sealed = self._writer.finish(undecodable, parser, footer_metadata(self._columns))
         self._index.write(index_file(sealed, self._bitmaps, self._summaries))
         self._index.finish()
         return sealed
@@ -136,17 +134,18 @@ def _derive(
         table = lines().table([column.field for column in columns])
         derived = dict(zip(names, to_arrow(columns, table, lines), strict=True))
         derived[schema.NANOS] = number_array(line_nanos(lines(), sort_ms), pa.int32())
-        streams = summarize_streams(table, lines())
     else:
         arrays = converted(reusable.columns, pa.table(rows), columns, lines)
         derived = dict(zip(names, arrays, strict=True))
         if reusable.summaries is not None and reusable.columns == columns:
             return derived, reusable.summaries
         table = from_arrow(columns, pa.table(derived))
-        if reusable.summaries is not None:
-            streams = reusable.summaries.streams
-        else:  # A release without Loki's API may have sealed pushed lines.
+        if reusable.summaries is None:  # A release without Loki's API may have sealed pushed lines.
             nanos = with_pushed_nanos(numbers_of(rows[schema.NANOS]), lines().raw.headers)
             derived[schema.NANOS] = number_array(nanos, pa.int32())
-            streams = summarize_streams(table, lines())
-    return derived, Summaries(summarize_values(table), summarize_counts(table, sort_ms), streams)
+    values = summarize_values(table)
+    counts = summarize_counts(table, sort_ms)
+    if reusable.columns is not None and reusable.summaries is not None:
+        return derived, reusable.summaries._replace(values=values, counts=counts)
+    streams = summarize_streams(table, lines())
+    return derived, Summaries(values, counts, streams, summarize_starts(lines().layers))

@@ -107,7 +107,7 @@ class SealedSegment(Segment):
             self._rows = RowSummary(
                 manifest.groups[0].first_offset if manifest.groups else None,
                 manifest.min_sort_ms,
-                manifest.parser_version,
+                manifest.parser.version,
             )
         return self._rows
 

@@ -6,6 +6,9 @@ from typing import NamedTuple
 
 import msgspec
 
+#: The flags for the pattern of a text format.
+PATTERN_FLAGS = re.ASCII | re.DOTALL
+
 
 class FormatSample(NamedTuple):
     """A line, with its level and some of its fields. The tests and the reference use it."""
@@ -74,4 +77,9 @@ class TextFormat(Format, frozen=True, kw_only=True):
     @property
     def groups(self) -> dict[str, str]:
         """The name of the field for each group that is a field."""
-        return dict(re.findall(r"\(\?P<(([a-z][a-z_]*)\d*)>", self.pattern))
+        return fields_of_groups(self.pattern)
+
+
+def fields_of_groups(pattern: str) -> dict[str, str]:
+    """Return ``TextFormat.groups`` for a pattern."""
+    return dict(re.findall(r"\(\?P<(([a-z][a-z_]*)\d*)>", pattern))

@@ -1,5 +1,5 @@
-"""The table of log formats. To add a format, add a row with a sample, and increase
-``PARSER_VERSION``. ``rows`` explains the attributes of a row."""
+"""The table of log formats. To add a format, add a row with a sample. ``rows`` explains the
+attributes of a row."""
 
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import QUOTED

@@ -6,7 +6,8 @@ summary is compressed MessagePack: a ``_StreamSummary``, or nil if there are too
 
 import zlib
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from copy import copy
 from itertools import count
 from typing import NamedTuple
 
@@ -130,6 +131,14 @@ class StreamSummaries:
         self._values = list(values)
         self._cells: dict[str, Cells] = {}
         self.size_bytes += _ORIGIN_GROWTH * (sum(map(len, origins)) + len(_encode(self._values)))
+
+    def without(self, groups: Collection[int]) -> "StreamSummaries":
+        """Return summaries to which some row groups are unknown."""
+        others = copy(self)
+        others._groups = {
+            number: group for number, group in self._groups.items() if number not in groups
+        }
+        return others
 
     def of(self, groups: Sequence[int]) -> tuple[list[StreamCount], list[int]]:
         """Return the streams of some row groups, and the row groups whose streams are unknown."""

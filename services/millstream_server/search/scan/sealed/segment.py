@@ -2,6 +2,9 @@
 
 The search index and the field columns only save work. If they cannot be used, they rule out
 nothing, and the segment needs a refresh.
+
+The file may have been written with another table of formats. Its outdated rows then appear to have
+irregular cells, and the row groups that may have such rows appear to have no summaries.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -10,10 +13,11 @@ from copy import copy
 from functools import cached_property, lru_cache, partial
 from typing import Any, TypeVar
 
+import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
-from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.cells import IRREGULAR, Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.origins import (
     RowOrigins,
@@ -21,16 +25,20 @@ from millstream_server.logs.columns.origins import (
     line_fields,
     with_labels,
 )
-from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
-from millstream_server.sealing.columns.nanos import with_pushed_nanos
+from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.sealing.format.manifest import CorruptFileError, RangeReader
+from millstream_server.sealing.format_changes.changes import changes_since
+from millstream_server.sealing.format_changes.suspects import EXAMINED_COLUMNS, SuspectGroups
 from millstream_server.sealing.index.lookup import TextLookup
 from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.sealing.parquet.derived import (
@@ -53,6 +61,8 @@ T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
+# A refresh copies the whole file. It pays if at least this share of the row groups are suspects.
+_REFRESHED_SHARE_MIN = 0.1
 
 
 class _NoSummariesError(Exception):
@@ -71,7 +81,8 @@ class SearchedSegment:
         self.file_id = file.id
         self.groups = file.groups
         self.groups_in = file.groups_in
-        self.has_current_parser = file.manifest.parser_version == PARSER_VERSION
+        self.has_current_parser = file.manifest.parser.version == PARSER_VERSION
+        self._changes = changes_since(file.manifest.parser.table) if self.has_current_parser else ()
         self.read_ahead = ReadAhead()
         #: Why the search index could not be read, although it exists.
         self.index_error = ""
@@ -112,7 +123,9 @@ class SearchedSegment:
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         arrays = self.read(groups, stored_names(columns))
-        return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
+        table = from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
+        outdated = self._outdated_rows(groups)
+        return _with_irregular(table, outdated) if len(outdated) else table
 
     def columns_for(self, names: Collection[str]) -> list[FieldColumn]:
         """Return the columns that the file has for some fields."""
@@ -127,7 +140,8 @@ class SearchedSegment:
             is_possible = term.decide(
                 LabelledGroups(values, self.stream_summaries)
             ).possible.tolist()
-            groups = [group for group in groups if is_possible[group]]
+            suspects = self._suspect_numbers
+            groups = [group for group in groups if is_possible[group] or group in suspects]
         try:
             return _lookup(wanted).candidates(self._index, groups)
         except UnusableIndexError as error:
@@ -143,11 +157,16 @@ class SearchedSegment:
         """Return the stored counts of all row groups, if they are usable. Their table also gets
         the labels among ``names``."""
         counts = self._summary(COUNT_SUMMARIES, CountSummaries)
+        if counts is None:
+            return None
+        counts = copy(counts)
+        if suspects := self._suspect_numbers:
+            suspected = np.flatnonzero(np.isin(counts.row_groups, list(suspects)))
+            counts.table = _with_irregular(counts.table, suspected)
         labels = label_fields(names)
-        if counts is None or not labels:
+        if not labels:
             return counts
         table = counts.table
-        counts = copy(counts)
         if not any(group.has_headers for group in self.groups):
             counts.table = with_labels(
                 table, labels, RowOrigins.of(HeaderSets.none(table.row_count)).cells
@@ -158,8 +177,11 @@ class SearchedSegment:
         return counts
 
     def stream_summaries(self) -> StreamSummaries | None:
-        """Return the stored streams of all row groups, if they are usable."""
-        return self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
+        """Return the stored streams of the row groups, if they are usable."""
+        streams = self._summary(STREAM_SUMMARIES, StreamSummaries) if self._knows_pushes else None
+        if streams and (suspects := self._suspect_numbers):
+            return streams.without(suspects)
+        return streams
 
     def streams(self, group: int, wanted: Mask) -> tuple[list[StreamCount], Mask]:
         """Return ``count_streams`` for some rows of a row group."""
@@ -170,7 +192,45 @@ class SearchedSegment:
     def record_nanos(self, groups: Sequence[int]) -> Numbers:
         """Return ``record_nanos`` for each row. The file must have the current parser."""
         nanos = self.numbers(groups, schema.NANOS)
-        return nanos if self._knows_pushes else with_pushed_nanos(nanos, self.headers(groups))
+        if not self._knows_pushes:
+            nanos = with_pushed_nanos(nanos, self.headers(groups))
+        outdated = self._outdated_rows(groups)
+        if not len(outdated):
+            return nanos
+        values = self.read(groups, [schema.VALUE])[schema.VALUE]
+        lines = RawLines(values, self.headers(groups)).take(outdated)
+        sort_ms = self.numbers(groups, schema.SORT_TIME)
+        nanos = nanos.copy()
+        nanos[outdated] = line_nanos(ParsedLines(lines), sort_ms[outdated])
+        return nanos
+
+    @property
+    def _suspect_numbers(self) -> Collection[int]:
+        return self._suspects.numbers if self._changes else ()
+
+    @cached_property
+    def _suspects(self) -> SuspectGroups:
+        """The worker keeps them with the summaries, so it examines each row group only once."""
+
+        def load() -> tuple[SuspectGroups, int]:
+            suspects = SuspectGroups(self._changes, self._file, self._index)
+            row_count = sum(self.groups[group].row_count for group in suspects.numbers)
+            return suspects, row_count // 8 + _ENTRY_BYTES
+
+        suspects: SuspectGroups = self._summaries.get((self._file.id, SuspectGroups), load)
+        return suspects
+
+    def _outdated_rows(self, groups: Sequence[int]) -> Numbers:
+        """Return the rows whose stored cells and nanoseconds may be wrong."""
+        suspects = self._suspect_numbers
+        if not any(group in suspects for group in groups):
+            return np.zeros(0, np.intp)
+        self.needs_refresh |= len(suspects) >= _REFRESHED_SHARE_MIN * len(self.groups)
+        unexamined = self._suspects.unexamined(groups)
+        with self._reading(unexamined, EXAMINED_COLUMNS):
+            self._file.require(unexamined, EXAMINED_COLUMNS)
+            masks = [self._suspects.outdated_in(self._file, group) for group in groups]
+        return np.flatnonzero(np.concatenate(masks))
 
     @property
     def _knows_pushes(self) -> bool:
@@ -225,6 +285,23 @@ class SearchedSegment:
             self.index_error = str(error)
             return None
         return summaries
+
+
+def _with_irregular(table: FieldTable, rows: Numbers) -> FieldTable:
+    """Make all cells of some rows irregular."""
+    is_irregular = np.zeros(table.row_count, bool)
+    is_irregular[rows] = True
+    columns = {}
+    for field, cells in table.columns.items():
+        distinct = list(cells.distinct)
+        if IRREGULAR not in distinct:
+            distinct.append(IRREGULAR)
+        codes = np.where(is_irregular, distinct.index(IRREGULAR), cells.codes.astype(np.int32))
+        columns[field] = Cells(codes, distinct)
+    numbers = {
+        field: np.where(is_irregular, np.nan, column) for field, column in table.numbers.items()
+    }
+    return FieldTable(table.row_count, columns, numbers)
 
 
 @lru_cache(maxsize=64)

@@ -1,47 +1,51 @@
-"""Sealed segments store the parser's results, so a change of the results needs a new version."""
+"""Sealed segments store the parser's results, so a change of its logic needs a new version.
 
+A change of the table of formats needs none. This test therefore gives the parser a table and lines
+that never change: the table of release 0.4.0, and the lines of a golden file.
+"""
+
+from contextlib import closing
 from functools import cache
 from hashlib import sha256
-from random import Random
+from pathlib import Path
 
 import pytest
 
-from millstream_server.logs.columns.cells import cell_of
-from millstream_server.logs.line.fields import LineField
-from millstream_server.logs.line.fine_time import nanos_of
-from millstream_server.logs.line.formats.level_names import LEVELS
-from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.line.version import PARSER_VERSION
-from tests.fakes.odd_lines import FIELDS, SAMPLE_TEXTS, Records, odd_lines
-from tests.log_formats import WRAPPERS
+from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.sealing.format_changes.recording import recorded_table
+from millstream_server.sealing.parquet.reader import SealedFile
+from tests.fakes.odd_lines import FIELDS
+from tests.fakes.other_tables import modules_with
 
-# For each version, the digests of the table of formats and of the results. Add an entry for a new
-# version. Replace one only if the samples, their generators or the names of classes and fields have
-# changed, but not the parser.
-DIGESTS = {1: ("ad5588564cd67d91", "9e511549c8a29128")}
+GOLDEN = Path(__file__).parents[2] / "sealing" / "golden" / "other-table" / "golden.parquet"
+# The digest of each version's results. Add an entry for a new version. Replace one only if
+# ``FIELDS`` or the names of classes and their fields have changed, but not the parser.
+DIGESTS = {1: "5ab4bafd21ce7073"}
 
 
-def digest(value):
-    return sha256(ascii(value).encode()).hexdigest()[:16]
-
-
-def test_the_table_of_formats_changes_only_with_the_version_of_the_parser():
-    for_readers = ("title", "samples", "routine")
-    rows = [
-        [getattr(row, name) for name in row.__struct_fields__ if name not in for_readers]
-        for row in FORMATS
-    ]
-    assert digest((rows, LEVELS)) == DIGESTS[PARSER_VERSION][0], "increase PARSER_VERSION"
+def golden_records():
+    with closing(SystemFiles().open(str(GOLDEN), read_only=True)) as file:
+        sealed = SealedFile(file)
+        for group in range(len(sealed.groups)):
+            headers = sealed.read_header_sets([group])
+            for row, value in enumerate(sealed.read(group, ["value"])["value"].to_pylist()):
+                yield value, headers.at(row)
 
 
 @pytest.mark.slow
-def test_the_results_change_only_with_the_version_of_the_parser():
-    random, results, field_named = Random(1), [], cache(LineField)
-    wrapped = [wrap(text).encode() for wrap in (str, *WRAPPERS.values()) for text in SAMPLE_TEXTS]
-    for lines in (Records(wrapped), *(odd_lines(random, 10) for _ in range(150))):
-        for row, value in enumerate(lines.values):
-            line = lines.line(row)
-            names = sorted({*FIELDS, *line.names()})
-            results.append([(name, cell_of(field_named(name), line)) for name in names])
-            results.append(nanos_of(value and value.replace(b".123", b".1234"), 1769860800123))
-    assert digest(results) == DIGESTS[PARSER_VERSION][1], "increase PARSER_VERSION"
+def test_the_results_for_one_table_change_only_with_the_version_of_the_parser():
+    fields, cells, fine_time = modules_with(
+        recorded_table(b""), "logs.line.fields", "logs.columns.cells", "logs.line.fine_time"
+    )
+    field_named = cache(fields.LineField)
+    results = []
+    for value, headers in golden_records():
+        line = fields.ParsedLine("", None, value, headers)
+        names = sorted({*FIELDS, *line.names()})
+        results.append([(name, cells.cell_of(field_named(name), line)) for name in names])
+        results.append(
+            fine_time.nanos_of(value and value.replace(b".123", b".1234"), 1769860800123)
+        )
+    digest = sha256(ascii(results).encode()).hexdigest()[:16]
+    assert digest == DIGESTS[PARSER_VERSION], "increase PARSER_VERSION"

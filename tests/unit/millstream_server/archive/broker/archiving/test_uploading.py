@@ -1,10 +1,15 @@
 """A leader uploads each record exactly once, whatever fails."""
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from millstream_server.sealing.format.manifest import read_manifest
+from millstream_server.sealing.format_changes.recording import current_recording
+from millstream_server.sealing.worker import run
 from tests.fakes.archiving_brokers import NEVER_MS
+from tests.fakes.other_tables import edited_table, modules_with
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -26,6 +31,30 @@ async def test_a_merged_segment_replaces_its_archived_parts(brokers):
     await until(lambda: brokers.status.archived_bytes == brokers.log.size_bytes)
     status = brokers.status
     assert (status.backlog_bytes, status.backlog_ms, status.overdue_ms) == (0, 0, 0)
+
+
+async def test_another_table_of_formats_neither_delays_nor_repeats_an_upload(brokers, monkeypatch):
+    def has_current_table():
+        paths = brokers.log.segments.all[0].sealed_paths
+        with closing(brokers.disk.open(paths.parquet, read_only=True)) as file:
+            return read_manifest(file).parser.table == current_recording()
+
+    def segment_objects():
+        return {key: data for key, data in brokers.bucket.objects.items() if "/data/" in key}
+
+    [other] = modules_with(edited_table("add a format"), "sealing.worker.run")
+    with monkeypatch.context() as patch:
+        patch.setattr(run, "rewrite", other.rewrite)
+        await brokers.archive(text="billing|error|7||")
+    await brokers.until_collected()
+    assert not has_current_table()
+    uploaded = segment_objects()
+    outdated = brokers.log.segments.all[0]
+    brokers.log.sealer.request_refresh(0)
+    await until(lambda: brokers.log.segments.all[0] is not outdated)
+    assert has_current_table()
+    await brokers.inspections()
+    assert segment_objects() == uploaded
 
 
 async def test_only_a_segment_that_may_still_be_merged_waits(unstarted):

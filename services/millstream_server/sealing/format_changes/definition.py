@@ -1,0 +1,115 @@
+"""Everything in the table of formats on which the fields, the level and the time of a line depend.
+
+A level is given by its usual name, because its rank shifts when another level is inserted.
+"""
+
+from collections.abc import Mapping
+from functools import cache
+
+from msgspec import Struct
+
+from millstream_server.logs.line.formats.level_names import LEVELS, RANKS
+from millstream_server.logs.line.formats.rows import TextFormat
+from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.line.layers import KEYED_ROWS
+from millstream_server.logs.line.levels import CODED_LEVELS
+
+
+class _Definition(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A later release may add attributes. An earlier one must not ignore them."""
+
+
+class TextDefinition(_Definition, frozen=True):
+    """A ``TextFormat``."""
+
+    name: str
+    pattern: str
+    #: This only narrows the search for the format's lines.
+    literal: str = ""
+    is_wrapper: bool = False
+    code_group: str = ""
+    #: Pairs of a level and the pattern of its codes.
+    code_levels: tuple[tuple[str, str], ...] = ()
+
+
+class KeyedDefinition(_Definition, frozen=True):
+    """A ``JsonFormat`` whose keys change how an object is read."""
+
+    keys: tuple[str, ...]
+    is_wrapper: bool = False
+    #: Pairs of a name and the path to its value.
+    lifted: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    trace_key: str | None = None
+
+
+class LevelName(_Definition, frozen=True):
+    """One name of a level."""
+
+    name: str
+    level: str
+
+
+class LevelNumber(_Definition, frozen=True):
+    """The level of a JSON object that has this number under this key."""
+
+    key: str
+    number: str
+    level: str
+
+
+class DefaultLevel(_Definition, frozen=True):
+    """The level of a line that has these keys, and names no level."""
+
+    keys: tuple[str, ...]
+    level: str
+
+
+class TableDefinition(_Definition, frozen=True):
+    """A table of formats. Each sequence is in the order of precedence."""
+
+    text_formats: tuple[TextDefinition, ...]
+    keyed_formats: tuple[KeyedDefinition, ...]
+    aliases: Mapping[str, tuple[str, ...]]
+    level_names: tuple[LevelName, ...]
+    level_numbers: tuple[LevelNumber, ...]
+    default_levels: tuple[DefaultLevel, ...]
+
+
+@cache
+def current_table() -> TableDefinition:
+    """Return the table that the parser uses."""
+    return TableDefinition(
+        text_formats=tuple(map(_text_definition, TEXT_FORMATS)),
+        keyed_formats=tuple(
+            KeyedDefinition(row.keys, row.is_wrapper, tuple(row.lifted.items()), row.trace_key)
+            for _, _, row in KEYED_ROWS
+        ),
+        aliases=ALIASES,
+        level_names=tuple(LevelName(name, _usual_name(name)) for name in RANKS),
+        level_numbers=tuple(
+            LevelNumber(key, number, LEVELS[rank][0])
+            for key, ranks in CODED_LEVELS.items()
+            for number, rank in ranks.items()
+        ),
+        default_levels=tuple(
+            DefaultLevel(row.keys, _usual_name(row.default_level))
+            for row in JSON_FORMATS
+            if row.default_level
+        ),
+    )
+
+
+def _text_definition(row: TextFormat) -> TextDefinition:
+    code_levels = row.codes.levels.items() if row.codes else ()
+    return TextDefinition(
+        name=row.name,
+        pattern=row.pattern,
+        literal=row.literal,
+        is_wrapper=row.is_wrapper,
+        code_group=row.codes.group if row.codes else "",
+        code_levels=tuple((_usual_name(name), codes) for name, codes in code_levels),
+    )
+
+
+def _usual_name(name: str) -> str:
+    return LEVELS[RANKS[name]][0]

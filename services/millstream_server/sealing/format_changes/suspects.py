@@ -1,0 +1,96 @@
+"""Keeps track of the row groups of one file that may have outdated rows.
+
+A row group is a *suspect* if neither the text index nor its start summary rules out all changes of
+the table. Its summaries cannot be used. Its lines are *examined* when its columns are first needed.
+If no row turns out to be outdated, the row group is cleared, and its summaries are valid again.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import lru_cache
+
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.sealing.format_changes.changes import TableChange, Word
+from millstream_server.sealing.format_changes.outdated_rows import outdated_rows
+from millstream_server.sealing.format_changes.starts import StartSummaries
+from millstream_server.sealing.index.lookup import TextLookup
+from millstream_server.sealing.index.reader import SearchIndex, UnusableIndexError
+from millstream_server.sealing.parquet.derived import START_SUMMARIES, read_summaries
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.rows import schema
+
+#: The columns that an examination reads.
+EXAMINED_COLUMNS = (schema.VALUE, schema.HEADERS)
+
+
+class SuspectGroups:
+    """The suspects of one file. This object holds neither the file nor its index."""
+
+    def __init__(
+        self, changes: Sequence[TableChange], file: SealedFile, index: SearchIndex | None
+    ) -> None:
+        """Raises NotCachedError for an archived index."""
+        # The changes that may apply to each suspect.
+        self._changes = dict.fromkeys(range(len(file.groups)), changes)
+        # For each examined suspect, a bit for each row.
+        self._outdated: dict[int, NDArray[np.uint8]] = {}
+        if index is not None:
+            with suppress(UnusableIndexError):  # Then it rules out nothing.
+                self._changes = _possible_changes(changes, index, len(file.groups))
+
+    @property
+    def numbers(self) -> Collection[int]:
+        """The row groups that have not been cleared."""
+        return self._changes.keys()
+
+    def unexamined(self, groups: Sequence[int]) -> list[int]:
+        """Return those of some row groups for which ``outdated_in`` reads the file."""
+        return [group for group in groups if group in self._changes and group not in self._outdated]
+
+    def outdated_in(self, file: SealedFile, group: int) -> Mask:
+        """Return the outdated rows of a row group. Raises the errors of reading the file."""
+        if self.unexamined([group]):
+            is_outdated = outdated_rows(self._changes[group], _lines_in(file, group))
+            if is_outdated.any():
+                self._outdated[group] = np.packbits(is_outdated)
+            else:
+                del self._changes[group]
+        row_count = file.groups[group].row_count
+        if group not in self._outdated:
+            return np.zeros(row_count, bool)
+        return np.unpackbits(self._outdated[group], count=row_count).view(bool)
+
+
+def _lines_in(file: SealedFile, group: int) -> RawLines:
+    return RawLines(file.read(group, [schema.VALUE])[schema.VALUE], file.read_header_sets([group]))
+
+
+def _possible_changes(
+    changes: Sequence[TableChange], index: SearchIndex, group_count: int
+) -> dict[int, Sequence[TableChange]]:
+    starts = StartSummaries(read_summaries(index, START_SUMMARIES) or [b""] * group_count)
+    # A new field of a text format also changes where the parser looks for it in some lines with
+    # colour codes, although they do not have that format.
+    has_escapes = np.array(list(map(index.has_escapes, range(group_count))), bool)
+    is_unsure = np.where(starts.is_known, starts.has_unsure_lines, has_escapes)
+    possible: dict[int, list[TableChange]] = defaultdict(list)
+    for change in changes:
+        groups = list(range(group_count))
+        if change.patterns:
+            groups = np.flatnonzero(starts.may_match(change.patterns)).tolist()
+        found = set(_lookup(change.words).candidates(index, groups))
+        if change.patterns:
+            found.update(np.flatnonzero(is_unsure).tolist())
+        for group in found:
+            possible[group].append(change)
+    return dict(possible)
+
+
+@lru_cache(maxsize=256)
+def _lookup(words: tuple[Word, ...]) -> TextLookup:
+    return TextLookup([word.text] for word in words)

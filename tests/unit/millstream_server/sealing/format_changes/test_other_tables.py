@@ -1,0 +1,265 @@
+"""Files that were sealed with another table of formats give current results, with little work."""
+
+from collections import Counter
+from functools import cache
+from pathlib import Path
+from random import Random
+
+import numpy as np
+import pyarrow.parquet as pq
+import pytest
+from msgspec import msgpack
+from msgspec.structs import astuple
+
+from millstream_server.logs.columns.cells import IRREGULAR, cell_of
+from millstream_server.logs.columns.parsing.layers.chains import LayerChains
+from millstream_server.logs.line import streams
+from millstream_server.logs.line.fields import LineField
+from millstream_server.sealing.format.jobs import SealedPaths, SealedSource, VerifyJob
+from millstream_server.sealing.format_changes import suspects
+from millstream_server.sealing.format_changes.recording import current_recording, recorded_table
+from millstream_server.sealing.parquet.derived import field_columns
+from millstream_server.sealing.parquet.reader import LruCache, SealedFile
+from millstream_server.sealing.parquet.writer import SealedFileWriter
+from millstream_server.search.language.parser import parse_query
+from millstream_server.search.scan import selected_rows
+from millstream_server.search.scan.sealed.segment import SearchedSegment
+from tests.fakes import sealed_files, sealed_search
+from tests.fakes.odd_lines import Records, odd_query
+from tests.fakes.other_tables import EDITS, edited_table, lines_for_edits, modules_with
+from tests.fakes.sealed_files import Batches, Disk, rows_in
+from tests.fakes.sealed_search import ArchivedLog, SealedLog, UnsealedLog
+from tests.suites import cases
+
+pytestmark = pytest.mark.slow
+
+GOLDEN = Path(__file__).parent.parent / "golden"
+TIME_MS = 1769860800123
+COUNTED = ("level", "level", "service", "host", "status", "n")
+LEVEL_LABEL = streams.label_field("detected_level")
+BY_LEVEL = {"fields": ["level"]}
+USUAL = b"2026-01-31 12:00:00,123 INFO no stock"
+BILLED = b"billing|error|7|2026-01-31T12:00:00.123456Z|no stock"
+
+
+@cache
+def runner_with(*edits):
+    [run] = modules_with(edited_table(*edits), "sealing.worker.run")
+    return run.run_job
+
+
+def with_table(edits, seal):
+    """Call a function that seals, as a broker with an edited table would."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (sealed_files, sealed_search):
+            patch.setattr(module, "run_job", runner_with(*edits))
+        return seal()
+
+
+def batches_of(lines, size=20):
+    batches = Batches()
+    for start in range(0, len(lines.values), size):
+        headers = lines.headers and lines.headers[start : start + size]
+        batches.add(lines.values[start : start + size], headers=headers, base_timestamp_ms=TIME_MS)
+    return batches
+
+
+def random_case(seed):
+    """Return some edits, and lines."""
+    random = Random(seed)
+    return random, random.sample(list(EDITS), (6, 1, 2)[seed % 3]), lines_for_edits(random, 100)
+
+
+def opened(disk, source, segment_class=SearchedSegment):
+    return segment_class(disk.open(source), disk.files.open(source.paths.index), LruCache(1 << 24))
+
+
+def golden(disk, name, line_count):
+    paths = SealedPaths("/golden.outline", "/golden.parquet", "/golden.search")
+    for path in astuple(paths):
+        disk.files.open(path, create=True).write(0, [(GOLDEN / name / path[1:]).read_bytes()])
+    return SealedSource(paths, 0, line_count)
+
+
+def check_segment(disk, source, lines):
+    """Compare the summaries, the columns and the nanoseconds with the line parser's results."""
+    segment = opened(disk, source)
+    parsed = list(map(lines.line, range(len(lines.values))))
+    fields = [column.field for column in field_columns(disk.open(source))]
+    for number, group in enumerate(segment.groups):
+        own = parsed[group.first_offset : group.next_offset]
+        labels = [streams.stream_labels(line) for line in own]
+        counts, unknown = segment.stream_summaries().of([number])
+        found = Counter()
+        for count in counts:
+            found[frozenset((count.labels | {"topic": ""}).items())] += count.lines
+        assert unknown or found == Counter(frozenset(each.items()) for each in labels)
+        table = segment.fields([number], [*fields, LEVEL_LABEL])
+        expected = {name: [cell_of(LineField(name), line) for line in own] for name in fields}
+        expected[LEVEL_LABEL] = [each["detected_level"] for each in labels]
+        for name, cells in expected.items():
+            for stored, cell in zip(table.cells(name).at(np.arange(len(own))), cells, strict=True):
+                assert stored in (cell, IRREGULAR), name
+        nanos = [streams.record_nanos(line.value, line.headers, TIME_MS) for line in own]
+        assert segment.record_nanos([number]).tolist() == nanos
+
+
+@pytest.mark.parametrize("seed", range(5))
+async def test_searches_counts_and_statistics_follow_the_current_table(seed, tmp_path):
+    random, edits, lines = random_case(seed)
+    batches = batches_of(lines)
+    stored = (SealedLog, ArchivedLog)[seed % 2]
+    sealed = with_table(edits, lambda: stored(tmp_path, batches, group_bytes=8000))
+    sealed.may_need_refresh = True
+    unsealed = UnsealedLog(batches)
+    parsed = list(map(lines.line, range(len(lines.values))))
+    for _ in range(8):
+        if random.random() < 0.3:
+            sealed.restart_worker()
+        query = random.choice(("", "level>=error", odd_query(random, COUNTED)))
+        count = {"fields": random.sample(COUNTED, 1), "statistics": ["sum(status)"]}
+        if random.random() < 0.7:
+            del count["statistics"]
+        expected = await unsealed.search(query, count=count)
+        assert (await sealed.search(query, count=count)).counts == expected.counts, (query, count)
+        if query and "statistics" not in count:
+            hits = (await sealed.search(query)).hits
+            assert hits == (await unsealed.search(query)).hits, query
+            matches = parse_query(query).matches
+            offsets = [offset for offset, line in enumerate(parsed) if matches(line)]
+            assert sorted(hit.record.offset for hit in hits) == offsets, query
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_columns_and_streams_are_current_before_and_after_a_merge_of_two_tables(seed):
+    _, edits, lines = random_case(seed)
+    lines = Records(lines.values[:200], lines.headers[:200])
+    disk = Disk(group_bytes=6000)
+    first, second = disk.divided(batches_of(lines), [8])
+    other = with_table(edits, lambda: disk.rewrite(first))
+    check_segment(disk, other, lines)
+    merged = disk.rewrite(other, disk.rewrite(second))
+    assert disk.open(merged).manifest.parser.table == current_recording()
+    check_segment(disk, merged, lines)
+    check_segment(disk, with_table(edits, lambda: disk.rewrite(merged)), lines)
+
+
+@pytest.mark.full
+def test_a_stored_file_with_a_recorded_table_gives_current_results():
+    values = pq.read_table(GOLDEN / "other-table" / "golden.parquet", columns=["value"])["value"]
+    disk = Disk(group_bytes=20_000)
+    source = golden(disk, "other-table", len(values))
+    rows = rows_in(disk.filled(source))
+    headers = [[(each["name"].decode(), each["value"]) for each in row["headers"]] for row in rows]
+    lines = Records([row["value"] for row in rows], headers)
+    assert recorded_table(disk.open(source).manifest.parser.table).text_formats[0].name == "billing"
+    check_segment(disk, source, lines)
+
+
+@pytest.mark.parametrize("name", cases(["format-1", "format-2"], default=["format-1"]))
+def test_files_that_record_no_table_keep_their_columns_after_a_change(name):
+    table = recorded_table(b"")
+    for edit in ("add a format", "alter a pattern", "add a level name"):
+        table = EDITS[edit](table)
+    [later] = modules_with(table, "search.scan.sealed.segment")
+    disk = Disk()
+    segment = opened(disk, golden(disk, name, 1200), later.SearchedSegment)
+    cells = segment.fields(range(len(segment.groups)), ["status"]).cells("status")
+    assert cells.at(np.arange(1200)) == ["200", "201", "202"] * 400
+    assert not segment.count_summaries().table.cells("level").irregular().any()
+
+
+def test_release_0_4_ignores_the_columns_that_another_table_has_derived():
+    disk = Disk(format_version=1)
+    source = with_table(["add a format"], lambda: disk.seal(Batches().add([BILLED])))
+    assert msgpack.decode(msgpack.encode(disk.open(source).manifest))["parser_version"] == 0
+    assert not disk.run(VerifyJob(source.paths)).needs_refresh
+
+
+class Work:
+    """Counts the row groups whose values are read, and the lines whose layers are parsed."""
+
+    def __init__(self, monkeypatch):
+        self.read_groups = set()
+        self.parsed_lines = []
+        read_groups, parse = SealedFile.read_groups, LayerChains.__init__
+
+        def reading(file, groups, names):
+            self.read_groups.update(groups if "value" in names else ())
+            return read_groups(file, groups, names)
+
+        def parsing(chains, lines):
+            self.parsed_lines += lines.values.to_pylist()
+            parse(chains, lines)
+
+        monkeypatch.setattr(SealedFile, "read_groups", reading)
+        monkeypatch.setattr(LayerChains, "__init__", parsing)
+        monkeypatch.setattr(selected_rows, "HANDFUL", 0)
+
+
+def with_billed_lines(group_count, billed_groups, billed=BILLED):
+    """Return batches for row groups of 50 lines. The lines have about the same size."""
+    values = [USUAL.ljust(72)] * 50 * group_count
+    for group in billed_groups:
+        values[50 * group + 7] = billed.ljust(72)
+    return batches_of(Records(values), 50)
+
+
+async def levels_in(log):
+    return {each.values[0]: each.count for each in (await log.search(count=BY_LEVEL)).counts}
+
+
+@pytest.mark.parametrize("stored", [SealedLog, ArchivedLog])
+async def test_a_count_reads_only_suspects_and_parses_only_outdated_rows(
+    stored, tmp_path, monkeypatch
+):
+    batches = with_billed_lines(12, [5])
+    log = with_table(["add a format"], lambda: stored(tmp_path, batches, group_bytes=4000))
+    work = Work(monkeypatch)
+    assert await levels_in(log) == {"INFO": 599, "": 1}
+    assert work.read_groups == {5}
+    assert set(map(bytes.strip, work.parsed_lines)) == {BILLED}
+    assert not log.needs_refresh
+
+
+async def test_the_starts_rule_out_a_format_without_a_literal(tmp_path, monkeypatch):
+    batches = with_billed_lines(3, [1], b"@shop: ERROR no stock")
+    log = with_table(["add a wrapper"], lambda: SealedLog(tmp_path, batches, group_bytes=4000))
+    work = Work(monkeypatch)
+    assert await levels_in(log) == {"INFO": 149, "": 1}
+    assert work.read_groups == {1}
+    assert log.needs_refresh
+
+
+async def test_a_cleared_suspect_is_not_read_again(tmp_path, monkeypatch):
+    batches = with_billed_lines(3, [])
+    log = with_table(["alter a pattern"], lambda: SealedLog(tmp_path, batches, group_bytes=4000))
+    work = Work(monkeypatch)
+    assert await levels_in(log) == {"INFO": 150}
+    assert work.read_groups == {0, 1, 2}
+    work.read_groups.clear()
+    assert await levels_in(log) == {"INFO": 150}
+    assert not work.read_groups
+
+
+async def test_a_file_with_the_current_table_has_no_suspects_to_look_for(tmp_path, monkeypatch):
+    log = SealedLog(tmp_path, with_billed_lines(2, [1]), group_bytes=4000)
+    monkeypatch.delattr(suspects.SuspectGroups, "__init__")
+    assert await levels_in(log) == {"INFO": 99, "": 1}
+    assert len((await log.search("level=info")).hits) == 99
+
+
+def test_a_refresh_copies_the_row_groups_without_outdated_rows(monkeypatch):
+    disk = Disk(group_bytes=4000)
+    batches = with_billed_lines(4, [2])
+    source = with_table(["add a format"], lambda: disk.seal(batches))
+    copied, copy = [], SealedFileWriter.copy
+
+    def copying(writer, file, number):
+        copied.append(number)
+        copy(writer, file, number)
+
+    monkeypatch.setattr(SealedFileWriter, "copy", copying)
+    refreshed = disk.rewrite(source)
+    assert copied == [0, 1, 3]
+    assert disk.contents(refreshed) == disk.contents(disk.seal(batches))
