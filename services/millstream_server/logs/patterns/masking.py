@@ -4,7 +4,8 @@ Numbers, IDs, addresses, paths, durations and short quotations become wildcards,
 ``user "kim" paid 12.50 from 10.0.0.7`` becomes ``user "<*>" paid <*> from <*>``. A cheap first step
 replaces every digit with 0. Most messages then equal an earlier one, whose result is cached.
 
-``logs.columns.signatures.shapes`` relies on the rules below, so read it before you change one.
+``zeroed_texts`` and ``shapes`` in ``logs.columns.signatures`` rely on the rules below, so read them
+before you change one.
 """
 
 import re
@@ -27,10 +28,13 @@ MONTHS = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec"
 #: A quotation after a word with one of these endings is kept.
 REASON_ENDINGS = "err|error|failed|msg|message|reason"
 _CACHED_BYTES_MAX = 400
-#: The first step of masking translates with ``ZEROS``, and replaces ``HEX_ID`` with ``ZEROED_ID``.
 ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 ZEROED_ID = b"0" * 8
-HEX_ID = re.compile(rb"[0a-f](?<![0A-Za-z].)[0a-f]{7,}+(?:-[0a-f]{4,}+){0,4}+(?![A-Za-z])")
+#: A hexadecimal ID has at most this many hyphens, as a UUID does.
+ID_GROUPS_MAX = 4
+_HEX_ID = re.compile(
+    rb"[0a-f](?<![0A-Za-z].)[0a-f]{7,}+(?:-[0a-f]{4,}+){0,%d}+(?![A-Za-z])" % ID_GROUPS_MAX
+)
 
 # Until the last step, a value is spelled 0.
 _ATOM = re.compile(rf"[^{SEPARATORS}{UNSPACED}]++")
@@ -63,8 +67,13 @@ _QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
 
 def masked(message: str) -> str:
     """Return a message as one printable line, with wildcards in place of its values."""
-    data = HEX_ID.sub(ZEROED_ID, message.encode("utf-8", "replace").translate(ZEROS))
+    data = zeroed(message)
     return _cached(data) if len(data) <= _CACHED_BYTES_MAX else _masked(data)
+
+
+def zeroed(message: str) -> bytes:
+    """Take the first step of masking, which replaces digits and hexadecimal IDs with zeros."""
+    return _HEX_ID.sub(ZEROED_ID, message.encode("utf-8", "replace").translate(ZEROS))
 
 
 def one_line(text: str) -> str:
@@ -79,9 +88,12 @@ def _masked(data: bytes) -> str:
     if len(data) > WHOLE_BYTES_MAX:
         data = data[:_HEAD_BYTES] + b"0 0" + data[-_TAIL_BYTES:]  # The cut words become values.
     text = one_line(data.decode("utf-8", "ignore")).replace(WILDCARD, "0")
-    # The segments of a request's path are separate words, because they name the endpoint.
-    text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)
-    text = _QUOTED.sub(_masked_quotation, _PHRASE.sub("0", text))
+    if " /" in text:
+        # The segments of a request's path are separate words, because they name the endpoint.
+        text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)
+    text = _PHRASE.sub("0", text)
+    if '"' in text or "'" in text:
+        text = _QUOTED.sub(_masked_quotation, text)
     text = _ATOM.sub(_masked_atom, text)
     text = _VALUES.sub("0", _QUALIFIED.sub("0", text)).replace("\n", "/")
     words = text.split(" ")
@@ -110,6 +122,6 @@ def _masked_quotation(found: re.Match[str]) -> str:
 def _masked_atom(found: re.Match[str]) -> str:
     atom = found[0]
     word = atom.rstrip(".!?")
-    if len(word) > _WORD_LENGTH_MAX or _VALUE.search(word):
+    if len(word) > _WORD_LENGTH_MAX or (not word.isalpha() and _VALUE.search(word)):
         return "0" + atom[len(word) :]
     return atom

@@ -85,10 +85,9 @@ def signatures_of(lines: ParsedLines, levels: Cells | None = None) -> LineSignat
     text_codes[traced_rows] = codes[len(masked_texts) :]
     ranks = _ranks(lines, levels or lines.cells(LEVEL.name))
     groups, examples = group_rows(len(lines), [ranks, text_codes])
-    names = {
-        rank: level_of(None if rank == _NO_RANK else rank) for rank in np.unique(ranks).tolist()
-    }
-    own_levels = map(names.__getitem__, ranks[examples].tolist())
+    own_ranks = ranks[examples].tolist()
+    names = {rank: level_of(None if rank == _NO_RANK else rank) for rank in set(own_ranks)}
+    own_levels = map(names.__getitem__, own_ranks)
     own_texts = map(texts.__getitem__, text_codes[examples].tolist())
     messages = shown.statements.copy()
     messages[has_trace | shown.has_body] = None
@@ -107,19 +106,14 @@ def _ranks(lines: ParsedLines, levels: Cells) -> Integers:
 
 def _masked_texts(statements: list[str]) -> tuple[Integers, list[str]]:
     """Return the index of each statement's masked text, and the texts."""
-    statement_codes, distinct = numbered(statements, len(statements))
-    shape_codes, shapes = shapes_of(distinct)
+    codes, shapes = shapes_of(statements)
     examples = np.zeros(len(shapes), np.intp)
-    examples[shape_codes] = np.arange(len(distinct))
+    examples[codes] = np.arange(len(statements))
     texts = list(map(_BY_SHAPE.get, shapes, repeat("")))
     for index in np.flatnonzero(~mask_of(texts)).tolist():
-        shape = shapes[index]
-        text = _BY_SHAPE.get(shape)  # The loop may have added it.
-        if text is None:
-            text = masked(distinct[examples.item(index)]) or EMPTY_TEXT
-            _BY_SHAPE.remember(shape, len(shape), text)
-        texts[index] = text
-    return shape_codes[statement_codes], texts
+        texts[index] = masked(statements[examples.item(index)]) or EMPTY_TEXT
+        _BY_SHAPE.remember(shapes[index], len(shapes[index]), texts[index])
+    return codes, texts
 
 
 def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
@@ -127,7 +121,7 @@ def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
     has_traced_message = _are_traces(shown.messages)
     has_traced_reason = _are_traces(shown.reasons)
     # The field `exception` needs no heading, but a frame is either indented or on another line.
-    may_have_frame = mask_of(shown.exceptions)
+    may_have_frame = shown.exceptions.astype(bool)
     exceptions = shown.exceptions[may_have_frame].tolist()
     is_indented = ~mask_of(map(str.startswith, exceptions, map(str.lstrip, exceptions)))
     may_have_frame[may_have_frame] = is_indented | containing(exceptions, "\n")

@@ -11,23 +11,25 @@ begins with a digit, as a port does, and whether it is a number, which a unit ma
 """
 
 from collections.abc import Sequence
-from itertools import repeat
 
 import numpy as np
+import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import Strings, string_array
-from millstream_server.logs.columns.lists import lengths_of
-from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.buffers import flag_array, listed, numbers_of, strings_of
+from millstream_server.logs.columns.signatures.zeroed_texts import (
+    END,
+    WORD,
+    divided,
+    without_ranges,
+    zeroed_texts,
+)
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.columns.texts import CharacterClass, Codes, matching
+from millstream_server.logs.columns.texts import Codes, matching
 from millstream_server.logs.patterns.masking import (
-    HEX_ID,
     MONTHS,
     QUOTED_LENGTH_MAX,
     REASON_ENDINGS,
     WHOLE_BYTES_MAX,
-    ZEROED_ID,
-    ZEROS,
 )
 
 # Masking reads a wildcard as a number, and any run of spaces or unprintable characters as a space.
@@ -47,34 +49,38 @@ _NEEDS_WORDS = "|".join(
         rf"0[A-Za-z]*(?:{REASON_ENDINGS}|Error|Exception)",
     )
 )
-_WORD = CharacterClass("[0A-Za-z]")
 # The signs are digits, because the first step leaves no other digit than 0.
 _NUMBER = ord("0")
 _DIGIT_FIRST = ord("1")
 _LETTER_FIRST = ord("2")
 _WITH_WORDS = b"3"
-# No text in UTF-8 has this byte.
-_END = b"\xff"
 
 
 def shapes_of(messages: Sequence[str]) -> tuple[Integers, list[bytes]]:
-    """Return the index of each message's shape, and the shapes, of which some may be equal."""
-    encoded = map(str.encode, messages, repeat("utf-8"), repeat("replace"))
-    codes, zeroed = numbered(map(bytes.translate, encoded, repeat(ZEROS)), len(messages))
-    data = HEX_ID.sub(ZEROED_ID, _END.join([*zeroed, b""]))
-    texts = data.split(_END)[:-1]
-    sizes = lengths_of(texts)
-    array = string_array(Strings(np.append(0, np.cumsum(sizes + 1)), memoryview(data), None))
-    needs_words = matching(array, _NEEDS_WORDS) | (sizes > WHOLE_BYTES_MAX)
-    shapes = _with_signs(np.frombuffer(data, np.uint8)).tobytes().split(_END)[:-1]
-    for index in np.flatnonzero(needs_words).tolist():
-        shapes[index] = _WITH_WORDS + texts[index]
-    return codes, shapes
+    """Return the index of each message's shape, and the distinct shapes."""
+    if not messages:
+        return np.zeros(0, np.intp), []
+    text_codes, texts = _distinct(zeroed_texts(messages))
+    bounds, data, _ = strings_of(texts)
+    signed = divided(_with_signs(np.frombuffer(data, np.uint8, bounds.item(-1))))
+    needs_words = matching(texts, _NEEDS_WORDS) | (np.diff(bounds) > WHOLE_BYTES_MAX + len(END))
+    signed_codes, signed_shapes = _distinct(signed.filter(flag_array(~needs_words)))
+    shapes = listed(signed_shapes, b"")
+    codes = len(shapes) + np.cumsum(needs_words) - 1
+    codes[~needs_words] = signed_codes
+    shapes += map(_WITH_WORDS.__add__, listed(texts.filter(flag_array(needs_words)), b""))
+    return codes[text_codes], shapes
+
+
+def _distinct(texts: pa.Array) -> tuple[Integers, pa.Array]:
+    """Return the index of each text among the distinct texts, and those texts."""
+    encoded = texts.dictionary_encode()
+    return numbers_of(encoded.indices), encoded.dictionary
 
 
 def _with_signs(data: Codes) -> Codes:
     """Replace each word that has a digit with the sign for its kind. ``data`` ends in no word."""
-    is_word = _WORD.of(data)
+    is_word = WORD.of(data)
     borders = np.flatnonzero(np.diff(is_word, prepend=False))
     if not len(borders):
         return data
@@ -87,8 +93,4 @@ def _with_signs(data: Codes) -> Codes:
     mixed_signs = np.where(is_digit[starts], _DIGIT_FIRST, _LETTER_FIRST)
     signed = data.copy()
     signed[starts] = np.where(digit_counts[valued] == ends - starts, _NUMBER, mixed_signs)
-    # Kept and dropped pieces alternate. A kept piece ends after the first byte of such a word.
-    cuts = np.column_stack([starts + 1, ends]).ravel()
-    sizes = np.diff(cuts, prepend=0, append=len(data))
-    kept: Codes = signed[(np.arange(len(sizes)) % 2 == 0).repeat(sizes)]
-    return kept
+    return without_ranges(signed, starts + 1, ends)

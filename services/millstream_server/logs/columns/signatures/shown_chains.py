@@ -12,14 +12,12 @@ import numpy as np
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import (
     Objects,
-    are_texts,
     containing,
     identical_to,
     mask_of,
 )
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
-from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.line.fields import FIELD_SIGNS
 from millstream_server.logs.line.levels import LEVEL, rank_of
@@ -42,16 +40,26 @@ def _is_last(group: LayerGroup) -> Mask:
     """Return layers within which no other is shown."""
     if group.format.is_wrapper:
         return np.zeros(len(group.rows), bool)
-    names = group.values(LEVEL.name)
-    is_last = are_texts(names)
-    codes, distinct = numbered(names[is_last].tolist(), int(is_last.sum()))
-    is_last[is_last] = ~identical_to(list(map(rank_of, distinct)), None)[codes]
-    if group.ranks is not None:
-        is_last |= ~identical_to(group.ranks, MISSING)
-    is_last &= mask_of(group.inner)
+    is_last = _states_level(group) & group.inner.astype(bool)
     messages = group.inner[is_last].tolist()
     may_be_line = containing(messages, FIELD_SIGNS)
     signed = group.inner[is_last][may_be_line]
     may_be_line[may_be_line] = mask_of(map(_WHOLE_LINE_START.match, signed))
     is_last[is_last] = ~may_be_line & ~containing(messages, _INVISIBLE)
     return is_last
+
+
+def _states_level(group: LayerGroup) -> Mask:
+    """Return layers that certainly have a known level."""
+    has_level = np.zeros(len(group.rows), bool)
+    if group.ranks is not None:
+        has_level |= ~identical_to(group.ranks, MISSING)
+    for path, inputs in group.members.places([LEVEL.name]):
+        if path == (LEVEL.name,):
+            known = {name for name in set(inputs) if _is_level_name(name)}
+            has_level |= mask_of(map(known.__contains__, inputs))[group.indexes]
+    return has_level
+
+
+def _is_level_name(name: object) -> bool:
+    return type(name) is str and rank_of(name) is not None

@@ -30,7 +30,7 @@ from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, rows_in
 from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.parsing.members.flat import MISSING
-from millstream_server.logs.columns.parsing.parsed_lines import layer_places
+from millstream_server.logs.columns.parsing.parsed_lines import is_json, layer_places
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.signatures.outlines import outlines_of
 from millstream_server.logs.columns.table import Integers, group_rows
@@ -130,14 +130,18 @@ class ShownColumns:
             for group in groups:
                 last = group.only(self._layer_counts[group.rows] == layer_count)
                 inner[last.rows] = last.inner
-                bodies = last.only(identical_to(last.inner, None))
-                if len(bodies.rows):
+                if is_json(last):  # A layer of any other format has a message.
+                    bodies = last.only(identical_to(last.inner, None))
                     inner[bodies.rows] = ""
-                    self.has_body[bodies.rows] = True
-                    self.statements[bodies.rows] = outlines_of(bodies)
+                    self._add_outlines(bodies)
         messages, _ = visible_texts(inner)
         self.statements = np.where(self.has_body, self.statements, messages)
         return messages
+
+    def _add_outlines(self, bodies: LayerGroup) -> None:
+        if len(bodies.rows):
+            self.has_body[bodies.rows] = True
+            self.statements[bodies.rows] = outlines_of(bodies)
 
     def _add_reasons(self, rows: Integers) -> None:
         divided = map(str.partition, self.exceptions[rows], repeat("\n"))

@@ -62,9 +62,7 @@ class SignatureCollector(PortionCollector):
         indexes, numbers = self._numbered(found)
         self._line_numbers.append(numbers)
         self._times_ms.append(portion.sort_ms[indexes])
-        # The sort is stable, so the offsets break ties.
-        order = np.lexsort([portion.times_ms[indexes], portion.sort_ms[indexes], numbers])
-        latest = np.sort(order[np.diff(numbers[order], append=-1) != 0])
+        latest = _latest(numbers, portion.sort_ms[indexes], portion.times_ms[indexes])
         examples = _examples(portion, indexes[latest], found.messages)
         for number, example in zip(numbers[latest].tolist(), examples, strict=True):
             self._examples[number] = max(example, self._examples.get(number, example))
@@ -118,10 +116,22 @@ class SignatureCollector(PortionCollector):
         return indexes, numbers[found.codes[indexes]]
 
 
+def _latest(numbers: Integers, sort_ms: Integers, times_ms: Integers) -> Integers:
+    """Return the ascending indexes of the latest line with each number."""
+    latest_ms = np.full(numbers.max() + 1, sort_ms.min())
+    np.maximum.at(latest_ms, numbers, sort_ms)
+    tied = np.flatnonzero(sort_ms == latest_ms[numbers])
+    # The sort is stable, so the offsets break the remaining ties.
+    order = tied[np.lexsort([times_ms[tied], numbers[tied]])]
+    return np.sort(order[np.diff(numbers[order], append=-1) != 0])
+
+
 def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterator[_Example]:
     """Yield some rows as examples, given the ``LineSignatures.messages`` of the portion."""
     lines = portion.lines.raw
-    table = portion.table([_SERVICE.name, STATUS.name], indexes)
+    has_requests = any(map(is_request, filter(None, messages[indexes])))
+    names = [_SERVICE.name, STATUS.name] if has_requests else [_SERVICE.name]
+    table = portion.table(names, indexes)
     services = table.cells(_SERVICE.name).at(np.arange(len(indexes)))
     statuses = table.cells(STATUS.name).at(np.arange(len(indexes)))
     for row, service_cell, status_cell in zip(indexes.tolist(), services, statuses, strict=True):

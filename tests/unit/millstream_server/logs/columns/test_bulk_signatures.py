@@ -6,9 +6,11 @@ from random import Random
 
 import pytest
 
+from millstream_server.logs.columns.buffers import listed
 from millstream_server.logs.columns.signatures import line_signatures as bulk
 from millstream_server.logs.columns.signatures.shapes import shapes_of
-from millstream_server.logs.patterns.masking import masked
+from millstream_server.logs.columns.signatures.zeroed_texts import END, zeroed_texts
+from millstream_server.logs.patterns.masking import masked, zeroed
 from millstream_server.logs.patterns.signatures import example_of, short_example, signature_of
 from tests.fakes.escaped_lines import MUTATIONS
 from tests.fakes.odd_lines import SAMPLE_TEXTS, Records, odd_lines
@@ -98,6 +100,29 @@ def detailed_lines(random, count):
     texts = (b"", None, b"tea", TRACE.format("pot", 3).encode())
     headers = [(), [(random.choice(("exception", "stack", "@x")), random.choice(texts))]]
     return Records(values, random.choices(headers, k=count))
+
+
+@pytest.mark.parametrize("count", [1, 3, 3000])
+def test_ids_are_zeroed_in_bulk_as_in_a_single_message(count):
+    random = Random(count)
+    parts = (
+        "-",
+        "-",
+        "-7c1e",
+        "-0badcafe",
+        "-0badcafe",
+        "deadbeef",
+        "12",
+        "f",
+        "F",
+        "x",
+        "_",
+        "é",
+        "\n",
+    )
+    for _ in range(1 + 100 // count):
+        messages = ["".join(random.choices(parts, k=random.randrange(20))) for _ in range(count)]
+        assert listed(zeroed_texts(messages), b"") == [zeroed(text) + END for text in messages]
 
 
 @pytest.mark.parametrize("seed", range(2))
