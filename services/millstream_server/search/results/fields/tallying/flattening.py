@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, lengths_of, objects_of
+from millstream_server.logs.columns.lists import Objects, identical_to, lengths_of, objects_of
 from millstream_server.logs.columns.parsing.members.entries import ObjectEntries
 from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.table import Integers, group_rows
@@ -35,6 +35,8 @@ _REPEATED = _KIND_CODES[RepeatedValues]
 _MISSING = _KIND_CODES[type(MISSING)]
 # With fewer rows, the Python code for each column costs more than it saves.
 _COLUMN_ROWS_MIN = 64
+# This many rows usually show that a key is optional.
+_SAMPLE_ROWS = 16
 # The key of an element, which has the name of its array.
 _NO_KEY = -1
 
@@ -109,7 +111,11 @@ class FlatValues:
     def _add_column(
         self, part: Part, rows: Integers, column: list[Any], name: str, prefix: str
     ) -> None:
-        """Add one value for each row. Uniform values need no ``_Level``."""
+        """Add one value or ``MISSING`` for each row. Uniform values need no ``_Level``."""
+        if MISSING in column[:_SAMPLE_ROWS]:
+            present = np.flatnonzero(~identical_to(column, MISSING))
+            rows = rows[present]
+            column = list(map(column.__getitem__, present.tolist()))
         if not column:
             return
         kind = type(column[0])

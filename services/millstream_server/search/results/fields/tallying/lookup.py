@@ -1,16 +1,19 @@
 """Determines the values, types and aliases of many fields in some records."""
 
+import math
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import compress, filterfalse, repeat
-from operator import not_
+from operator import itemgetter, le
 from types import NoneType
 from typing import Any
 
 import numpy as np
 
-from millstream_server.logs.columns.lists import Objects, mask_of
+from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
+from millstream_server.logs.columns.text_column import accepted_texts
+from millstream_server.logs.columns.text_tests import NumberBound, TextTest
 from millstream_server.logs.line.core_fields import EXCEPTION
 from millstream_server.logs.line.fields import LineField
 from millstream_server.logs.line.formats.json_object import JsonNumber
@@ -20,7 +23,6 @@ from millstream_server.search.language.numbers import number_in
 from millstream_server.search.results.fields.tallying.members import (
     Member,
     as_objects,
-    is_constant,
 )
 from millstream_server.search.results.fields.tallying.precedence import ShownValues
 from millstream_server.search.results.fields.tallying.records import DecodedRecords
@@ -28,6 +30,10 @@ from millstream_server.search.results.fields.tallying.records import DecodedReco
 _STANDARD_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
 _TYPES = {str: "string", int: "number", JsonNumber: "number", bool: "boolean", NoneType: "null"}
 _NUMBER_SIGNS = "0123456789.eE+-"
+_ANY_NUMBER = TextTest(lambda text: number_in(text) is not None, NumberBound(le, math.inf))
+_BOOLEANS = frozenset(("true", "false"))
+# Adding a count takes about as long as counting this many texts.
+_SHARING_ROWS_MIN = 8
 _field = lru_cache(maxsize=1024)(LineField)
 
 
@@ -59,20 +65,37 @@ class FoundField:
             return True
         # Most rows show only one text, and most of those equal their alias.
         sole: Objects = np.full(self._row_count, None, object)
+        text_counts = np.zeros(self._row_count, np.intp)
         for member in self._shown:
             sole[member.rows] = as_objects(member.texts())
+            text_counts += np.bincount(member.rows, minlength=self._row_count)
         doubtful: list[tuple[int, str]] = []
         for alias in aliases:
             texts = as_objects(alias.texts())
             differs = texts != sole[alias.rows]
-            pairs = list(zip(texts[differs], sole[alias.rows[differs]], strict=True))
-            failed = set(filterfalse(self._is_repeated, set(pairs)))
-            differs[differs] = mask_of(map(failed.__contains__, pairs))
-            doubtful += zip(alias.rows[differs].tolist(), texts[differs], strict=True)
-        shown = self._texts_in({row for row, _ in doubtful})
+            has_several = text_counts[alias.rows] > 1
+            is_sole = differs & ~has_several
+            pairs = set(zip(texts[is_sole], sole[alias.rows[is_sole]], strict=True))
+            if not all(map(self._is_repeated, pairs)):
+                return False
+            is_doubtful = differs & has_several
+            doubtful += zip(alias.rows[is_doubtful].tolist(), texts[is_doubtful], strict=True)
+        return not doubtful or self._are_shown(doubtful)
+
+    def _are_shown(self, row_texts: list[tuple[int, str]]) -> bool:
+        """True if each text, or another form of it, is among the values of its row."""
+        is_wanted = np.zeros(self._row_count, bool)
+        is_wanted[list(map(itemgetter(0), row_texts))] = True
+        shown: set[tuple[int, str]] = set()
+        for member in self._shown:
+            own = member.only(is_wanted[member.rows])
+            shown.update(zip(own.rows.tolist(), own.texts(), strict=True))
+        others = list(filterfalse(shown.__contains__, row_texts))
+        by_row = defaultdict(list)
+        for row, text in shown if others else ():
+            by_row[row].append(text)
         return all(
-            text in shown[row] or any(map(self._is_repeated, zip(repeat(text), shown[row])))
-            for row, text in doubtful
+            any(map(self._is_repeated, zip(repeat(text), by_row[row]))) for row, text in others
         )
 
     def _is_repeated(self, texts: tuple[str, str | None]) -> bool:
@@ -82,50 +105,48 @@ class FoundField:
             return shown is not None and text.strip() in shown
         return self._field.is_level and usual_name(text) == shown
 
-    def _texts_in(self, rows: set[int]) -> dict[int, set[str]]:
-        shown = defaultdict(set)
-        for member in self._shown if rows else ():
-            own = member.only(np.isin(member.rows, list(rows)))
-            for row, text in zip(own.rows.tolist(), own.texts(), strict=True):
-                shown[row].add(text)
-        return shown
-
     def _add(self, member: Member) -> None:
-        if member.codes is None:
-            self.columns.append(member.values)
-            texts = member.values
-            counts = None
+        counts = _shared_counts(member)
+        if counts is None:
+            self.columns.append(member.values if member.codes is None else member.texts())
         else:
-            numbers = np.bincount(member.codes)
-            codes = np.flatnonzero(numbers)
-            texts = list(map(member.values.__getitem__, codes.tolist()))
-            counts = numbers[codes].tolist()
-            for text, count in zip(texts, counts, strict=True):
-                self.counts[text] += count
+            self.counts.update(counts)
         if self._field.name == LEVEL.name:
             self.types["string"] += len(member.rows)
         elif member.kind is str and not member.part.has_types:
-            self.types.update(dict(_inferred_types(texts, counts)))
+            self.types.update(dict(_inferred_types(counts or Counter(self.columns[-1]))))
         else:
             self.types[_TYPES[member.kind]] += len(member.rows)
         if member.in_array:
             self.types["array"] += len(member.rows)
 
 
-def _inferred_types(texts: Sequence[str], counts: list[int] | None) -> Iterator[tuple[str, int]]:
-    """Count the types that texts spell. Without ``counts``, each text occurs once."""
-    if counts is None and is_constant(texts):
-        counts = [len(texts)]
-        texts = texts[:1]
-    weights = np.ones(len(texts), np.int64) if counts is None else np.array(counts)
+def _shared_counts(member: Member) -> dict[str, int] | None:
+    """Count the texts of a member by their codes, if many rows share each text."""
+    if member.codes is None:
+        return None
+    numbers = np.bincount(member.codes)
+    codes = np.flatnonzero(numbers)
+    if len(codes) * _SHARING_ROWS_MIN > len(member.rows):
+        return None
+    counts: Counter[str] = Counter()
+    for code, count in zip(codes.tolist(), numbers[codes].tolist(), strict=True):
+        counts[member.values[code]] += count
+    return counts
+
+
+def _inferred_types(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+    """Count the types that texts spell, given the count of each text."""
+    texts = list(counts)
+    weights = integers_of(counts.values(), len(texts))
     if all(map(str.isdigit, texts)) and "".join(texts).isascii():
         is_number = np.ones(len(texts), bool)
     else:
-        is_number = mask_of(map(not_, map(str.lstrip, texts, repeat(_NUMBER_SIGNS))))
-        candidates = list(compress(texts, is_number.tolist()))
-        numbers = {text for text in set(candidates) if number_in(text) is not None}
-        is_number[is_number] = mask_of(map(numbers.__contains__, candidates))
-    is_boolean = mask_of(map(("true", "false").__contains__, texts))
+        is_number = ~mask_of(map(str.lstrip, texts, repeat(_NUMBER_SIGNS)))
+        is_number[is_number] = accepted_texts(
+            _ANY_NUMBER, list(compress(texts, is_number.tolist()))
+        )
+    is_boolean = mask_of(map(_BOOLEANS.__contains__, texts))
     masks = {"number": is_number, "boolean": is_boolean, "string": ~is_number & ~is_boolean}
     for name, mask in masks.items():
         if mask.any():

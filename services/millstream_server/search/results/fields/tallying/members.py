@@ -33,6 +33,8 @@ class Part(NamedTuple):
     duplicates: tuple[str, ...] = ()
     #: Its values replace those that the pairs of the same text give.
     is_logfmt: bool = False
+    #: The line is this JSON object, which is not a wrapper.
+    is_own_object: bool = False
 
 
 PAIRS = Part("pairs")

@@ -1,14 +1,17 @@
 """Chooses the values under which lines count, among the members that have a field's names.
 
-A line usually has a field in one place, and then that is its value. If its members agree, or all
-come from one array, it counts under their distinct values. For any other line, the parser decides,
-in bulk if it can. The rules for aliases, wrappers and headers thus remain in the parser.
+A line usually has a field in one place, and then that is its value. If it has several, such as the
+times of Docker and of the program, it counts under their distinct values. But if one member may
+override another, the parser decides, in bulk if it can. The order of precedence between aliases,
+layers and headers thus remains in the parser.
 
 For example, take the field ``time``. ``{"ts": 1}`` and ``{"ts": 1, "time": 1}`` count under 1,
 whereas the parser decides that ``{"ts": 1, "time": 2}`` counts under 2.
 """
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from types import NoneType
 
@@ -40,6 +43,7 @@ from millstream_server.search.results.fields.tallying.spellings import identitie
 # The values that the parser has chosen. Their types are inferred from their texts.
 _DECIDED = Part("decided")
 _ENVELOPE = (HEADERS, PREFIXED_HEADERS, KEY)
+_OUTSIDE_LAYERS = (*_ENVELOPE, PAIRS, READINGS)
 # Up to this many lines are asked faster one by one than all cells of a field are extracted.
 _ASKED_LINES_MAX = 16
 
@@ -116,7 +120,8 @@ class ShownValues:
             rows = member.rows
             if zeros and zeros in member.values:
                 rows = rows[as_objects(member.texts()) != zeros]
-            self.exists[rows] |= member.kind is not NoneType
+            if member.kind is not NoneType:
+                self.exists[rows] = True
 
     def _take_distinct(self, members: list[Member]) -> Mask:
         """Take the distinct values of rows with several. Returns the rows that need the parser."""
@@ -124,7 +129,10 @@ class ShownValues:
         values = _RowTexts(members)
         is_first = values.first_occurrences()
         rows = values.rows[is_first]
-        needs_parser = (np.bincount(rows, minlength=row_count) > 1) & _mixed(row_count, members)
+        may_override = _may_override(row_count, self._field, members)
+        # In an unsure line, a colour code may hide a name from the parser.
+        may_override |= self._records.is_unsure
+        needs_parser = (np.bincount(rows, minlength=row_count) > 1) & may_override
         # Of two spellings of one value, the parser's order decides which one is shown.
         value_codes, distinct = numbered(identities(values.texts), len(values.texts))
         if len(distinct) < len(values.texts):
@@ -237,16 +245,36 @@ def _value_counts(row_count: int, members: list[Member]) -> Integers:
     return np.bincount(rows, minlength=row_count)
 
 
-def _mixed(row_count: int, members: list[Member]) -> Mask:
-    """Return the rows whose members differ in their part or in their name."""
-    sources, _ = numbered([(member.part, member.name) for member in members], len(members))
-    row_sources = np.full(row_count, -1)
-    is_mixed = np.zeros(row_count, bool)
-    for member, source in zip(members, sources.tolist(), strict=True):
-        earlier = row_sources[member.rows]
-        is_mixed[member.rows[(earlier >= 0) & (earlier != source)]] = True
-        row_sources[member.rows] = source
-    return is_mixed
+def _may_override(row_count: int, field: LineField, members: list[Member]) -> Mask:
+    """Return the rows in which the parser may ignore a member because of another one."""
+
+    def rows_with(chosen: Iterable[Member]) -> Mask:
+        rows = np.zeros(row_count, bool)
+        for member in chosen:
+            rows[member.rows] = True
+        return rows
+
+    layers = [member for member in members if member.part not in _OUTSIDE_LAYERS]
+    # A message is not always parsed if the object around it has the field.
+    rows = rows_with(member for member in layers if member.part.is_own_object)
+    rows &= rows_with(member for member in layers if not member.part.is_own_object)
+    yielding = (member for member in members if _yields_to_layers(field, member))
+    rows |= rows_with(yielding) & rows_with(layers)
+    readings = rows_with(member for member in members if member.part is READINGS)
+    rows |= readings & rows_with(member for member in members if member.part is not READINGS)
+    # Within a part, a name overrides its aliases.
+    by_place: dict[Hashable, dict[str, list[Member]]] = defaultdict(partial(defaultdict, list))
+    for member in members:
+        by_place[member.part.place][member.name].append(member)
+    for by_name in by_place.values():
+        rows |= np.sum(list(map(rows_with, by_name.values())), axis=0) > 1
+    return rows
+
+
+def _yields_to_layers(field: LineField, member: Member) -> bool:
+    """True for a header that counts only if no layer has a value for the field."""
+    is_header = member.part in (HEADERS, PREFIXED_HEADERS)
+    return is_header and (field.name in SOURCE_HEADERS or member.name != field.name)
 
 
 def _in_rows(members: list[Member], is_wanted: Mask) -> list[Member]:

@@ -256,7 +256,13 @@ def _by_inner_key(group: LayerGroup) -> Iterator[tuple[str | None, LayerGroup]]:
 
 
 def _layer_part(depth: int, row: Format, inner_key: str | None, lifted: tuple[str, ...]) -> Part:
-    return Part(depth, _is_json(row), _duplicates(inner_key, lifted), is_logfmt=row is LOGFMT)
+    return Part(
+        depth,
+        has_types=row is JSON or isinstance(row, JsonFormat),
+        duplicates=_duplicates(inner_key, lifted),
+        is_logfmt=row is LOGFMT,
+        is_own_object=depth == 0 and row is JSON,
+    )
 
 
 @cache
@@ -266,7 +272,3 @@ def _duplicates(inner_key: str | None, lifted: tuple[str, ...]) -> tuple[str, ..
         if row.keys == lifted:
             names += row.trace_key, *map(".".join, row.lifted.values())
     return tuple(name for name in names if name and name != MESSAGE)
-
-
-def _is_json(row: Format) -> bool:
-    return row is JSON or isinstance(row, JsonFormat)

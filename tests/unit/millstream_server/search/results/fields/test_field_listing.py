@@ -340,6 +340,50 @@ async def test_the_fields_of_usual_lines_are_listed_without_the_line_parser(monk
     assert len(parsed) < len(values) // 20
 
 
+async def test_a_field_in_a_wrapper_a_line_and_a_header_needs_no_line_parser(monkeypatch):
+    parsed = calls_of(records.DecodedRecords, "line", monkeypatch)
+    texts = [f"12:00:{row:02} INFO evicted pod=web-{row}\n" for row in range(50)]
+    wrapped = [{"log": text, "stream": "stdout", "time": "2026-01-31T12:00:00Z"} for text in texts]
+    values = [json.dumps(line).encode() for line in wrapped]
+    await check_against_the_parser(values, [[("pod", b"kubelet")]] * len(values))
+    assert not parsed
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_values_in_several_parts_of_a_line_count_as_the_parser_says(seed):
+    random = Random(seed)
+    names = ("host", "hostname", "time", "ts", "pid", "user", "status")
+
+    def members():
+        chosen = random.sample(names, random.randrange(4))
+        return {name: random.choice(("a", "b", "c", "A", 7, None)) for name in chosen}
+
+    def pairs():
+        return " ".join(f"{name}={value}" for name, value in members().items())
+
+    def around(text):
+        return random.choice(
+            (
+                text,
+                json.dumps({"msg": text, **members()}),
+                json.dumps({"msg": text, "extra": members(), **members()}),
+                f"msg={json.dumps(text)} {pairs()}",
+                f"Jan 31 12:00:00 web cart[3]: {text}",
+                random.choice(list(WRAPPERS.values()))(text),
+            )
+        )
+
+    starts = (
+        "paid",
+        "12:00:00 INFO paid",
+        "GET /?user=u",
+        '::1 - u [31/Jan/2026:12:00:00] "-" 502 0',
+    )
+    texts = [around(around(f"{random.choice(starts)} {pairs()}")) for _ in range(300)]
+    headers = [[(name, b"h") for name in random.sample(names, random.randrange(3))] for _ in texts]
+    await check_against_the_parser([text.encode() for text in texts], headers)
+
+
 async def test_a_few_matches_in_each_of_many_row_groups_are_parsed_together(tmp_path, monkeypatch):
     portions = calls_of(field_counts, "DecodedRecords", monkeypatch)
     values = [json.dumps({"n": row % 50, "text": "x" * 200}).encode() for row in range(400)]
