@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from millstream_server.logs.patterns.vocabulary import states_outcome
@@ -13,6 +14,7 @@ UNSPACED = r"\u0e00-\u0eff\u3040-\u30ff\u3400-\u9fff"
 SEPARATORS = r"\s=,;:()\[\]{}\"'`<>|«»“”\u3000-\u303f\uff01-\uff0f\uff1a-\uff20"
 _LETTERS = rf"[^{SEPARATORS}{UNSPACED}/.!?]++"
 _WORD = re.compile(rf"(<\*>|[{UNSPACED}]|{_LETTERS}(?:[.']{_LETTERS})*+)")
+_CACHED_LENGTH_MAX = 200
 
 Words = tuple[str, ...]
 
@@ -27,8 +29,7 @@ class Phrase(NamedTuple):
     @classmethod
     def of(cls, text: str) -> "Phrase":
         """Divide a text."""
-        parts = _WORD.split(text)
-        return cls(tuple(parts[::2]), tuple(parts[1::2]))
+        return _cached_phrase(text) if len(text) <= _CACHED_LENGTH_MAX else _phrase(text)
 
     @property
     def text(self) -> str:
@@ -45,6 +46,15 @@ class Phrase(NamedTuple):
             _covers(left, right) or _covers(right, left)
             for left, right in zip(self.words, other.words, strict=True)
         )
+
+
+def _phrase(text: str) -> Phrase:
+    parts = _WORD.split(text)
+    return Phrase(tuple(parts[::2]), tuple(parts[1::2]))
+
+
+# Clustering divides each text about five times.
+_cached_phrase = lru_cache(maxsize=1024)(_phrase)
 
 
 def with_wildcards(words: Words, positions: Sequence[int]) -> Words:

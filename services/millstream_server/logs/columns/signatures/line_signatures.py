@@ -47,7 +47,7 @@ class LineSignatures(NamedTuple):
     #: For each line, an index in ``distinct``.
     codes: Integers
     distinct: list[Signature]
-    #: For each line, the message with its reason. None for a stack trace or a missing message.
+    #: For each line, the message with its reason. None if only ``example_of`` can show the line.
     messages: Objects
 
 

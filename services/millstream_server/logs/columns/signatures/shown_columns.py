@@ -13,7 +13,7 @@ line gets its own member.
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from itertools import combinations, repeat
+from itertools import repeat
 
 import numpy as np
 
@@ -85,14 +85,14 @@ class ShownColumns:
         if not len(rows):
             return rows
         details = [inputs[rows] for inputs in details]
-        # The first of these columns stands for a part that a line lacks.
+        # The first of these places stands for a part that a line lacks.
         texts = np.full((len(details) + 1, len(rows)), "", object)
         for place, inputs in enumerate(details, 1):
             texts[place] = np.where(are_texts(inputs), inputs, "")
         keys = [
             *(column[rows] for column in _layer_keys(chains, may_hide_layers)),
             *map(_kinds, details),
-            *((left == right).view(np.int8) for left, right in combinations(texts[1:], 2)),
+            *_equalities(texts),
         ]
         structures, examples = group_rows(len(rows), keys)
         layer_counts = np.zeros(len(examples), np.intp)
@@ -171,6 +171,14 @@ def _detail_inputs(lines: RawLines, chains: LayerChains) -> Iterator[Objects]:
 
 def _missing(count: int) -> Objects:
     return objects_of(repeat(MISSING), count)
+
+
+def _equalities(texts: Objects) -> Iterator[Integers]:
+    """Yield for each place the first place at which each line has the same text."""
+    codes, _ = numbered(texts.flat, texts.size)
+    codes = codes.reshape(texts.shape)
+    for place in range(1, len(codes)):
+        yield (codes[: place + 1] == codes[place]).argmax(axis=0)
 
 
 def _kinds(inputs: Objects) -> Integers:

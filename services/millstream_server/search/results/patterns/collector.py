@@ -9,7 +9,8 @@ import numpy as np
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, as_readings
 from millstream_server.logs.columns.lists import Objects, integers_of, mask_of
-from millstream_server.logs.columns.raw_lines import RawLines
+from millstream_server.logs.columns.parsing.members.entries import numbered
+from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.signatures.line_signatures import LineSignatures, signatures_of
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import LineField
@@ -21,6 +22,7 @@ from millstream_server.logs.patterns.signatures import (
     example_of,
     is_request,
     short_example,
+    signature_of,
 )
 from millstream_server.logs.patterns.trends import interval_for
 from millstream_server.search.language.terms import Term
@@ -28,6 +30,9 @@ from millstream_server.search.results.portions import COPIED_LINES_MAX, Portion,
 
 _PORTION_LINES = 32_768
 _PORTION_BYTES = 8 << 20
+# Within both limits, the line parser takes less time than starting the bulk parser.
+_FEW_LINES = 128
+_FEW_BYTES = 64 << 10
 # This many of the largest signatures and examples still fit into a response.
 _SIGNATURES_MAX = 2500
 _SERVICE = LineField("service")
@@ -58,7 +63,7 @@ class SignatureCollector(PortionCollector):
 
     def add_portion(self, portion: Portion) -> int:
         """Take the nearest rows whose signatures fit into the response, and return their number."""
-        found = signatures_of(portion.lines, portion.stored_cells(LEVEL.name))
+        found = _signatures_in(portion)
         indexes, numbers = self._numbered(found)
         self._line_numbers.append(numbers)
         self._times_ms.append(portion.sort_ms[indexes])
@@ -116,6 +121,14 @@ class SignatureCollector(PortionCollector):
         return indexes, numbers[found.codes[indexes]]
 
 
+def _signatures_in(portion: Portion) -> LineSignatures:
+    lines = portion.lines
+    if len(lines) > _FEW_LINES or lines.raw.sizes.sum() > _FEW_BYTES:
+        return signatures_of(lines, portion.stored_cells(LEVEL.name))
+    codes, distinct = numbered(map(signature_of, map(lines.line, range(len(lines)))), len(lines))
+    return LineSignatures(codes, distinct, np.full(len(lines), None, object))
+
+
 def _latest(numbers: Integers, sort_ms: Integers, times_ms: Integers) -> Integers:
     """Return the ascending indexes of the latest line with each number."""
     latest_ms = np.full(numbers.max() + 1, sort_ms.min())
@@ -128,7 +141,7 @@ def _latest(numbers: Integers, sort_ms: Integers, times_ms: Integers) -> Integer
 
 def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterator[_Example]:
     """Yield some rows as examples, given the ``LineSignatures.messages`` of the portion."""
-    lines = portion.lines.raw
+    lines = portion.lines
     has_requests = any(map(is_request, filter(None, messages[indexes])))
     names = [_SERVICE.name, STATUS.name] if has_requests else [_SERVICE.name]
     table = portion.table(names, indexes)
@@ -152,7 +165,7 @@ def _examples(portion: Portion, indexes: Integers, messages: Objects) -> Iterato
         )
 
 
-def _first_text(field: LineField, cell: Cell, lines: RawLines, row: int) -> str | None:
+def _first_text(field: LineField, cell: Cell, lines: ParsedLines, row: int) -> str | None:
     """Return ``LineField.first_text`` for a row with this cell."""
     if cell is not IRREGULAR:
         text = as_readings(cell).value

@@ -119,10 +119,11 @@ async def test_queries_are_exact_for_every_format_whether_sealed_or_not(seed, tm
     await check_queries(sealed, result)
 
 
-@pytest.mark.parametrize("copied_lines", [0, 250])
+@pytest.mark.parametrize(("copied_lines", "parsed_lines"), [(0, 0), (250, 0), (250, 250)])
 async def test_examples_show_the_message_the_status_and_the_service_of_their_lines(
-    copied_lines, monkeypatch
+    copied_lines, parsed_lines, monkeypatch
 ):
+    monkeypatch.setattr(collector, "_FEW_LINES", parsed_lines)
     monkeypatch.setattr(portions, "_FEW_LINES", copied_lines)
     random = Random(1)
     values = [text.encode() for text in SAMPLE_TEXTS]
