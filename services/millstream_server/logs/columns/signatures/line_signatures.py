@@ -136,7 +136,8 @@ def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
 
 
 def _are_traces(texts: Objects) -> Mask:
-    found = containing(texts.tolist(), "\n")
+    found: Mask = texts.astype(bool)
+    found[found] = containing(texts[found].tolist(), "\n")
     found[found] = mask_of(map(stack_trace_in, texts[found]))
     return found
 

@@ -40,7 +40,7 @@ def _is_last(group: LayerGroup) -> Mask:
     """Return layers within which no other is shown."""
     if group.format.is_wrapper:
         return np.zeros(len(group.rows), bool)
-    is_last = _states_level(group) & group.inner.astype(bool)
+    is_last: Mask = _states_level(group) & group.inner.astype(bool)
     messages = group.inner[is_last].tolist()
     may_be_line = containing(messages, FIELD_SIGNS)
     signed = group.inner[is_last][may_be_line]
