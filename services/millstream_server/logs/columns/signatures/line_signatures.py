@@ -118,8 +118,8 @@ def _masked_texts(statements: list[str]) -> tuple[Integers, list[str]]:
 
 def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
     """Return the rows that have a stack trace with a frame, and the texts of their signatures."""
-    has_traced_message = _are_traces(shown.messages)
-    has_traced_reason = _are_traces(shown.reasons)
+    has_traced_message = _are_traces(shown.messages, shown.may_have_trace)
+    has_traced_reason = _are_traces(shown.reasons, shown.reasons.astype(bool))
     # The field `exception` needs no heading, but a frame is either indented or on another line.
     may_have_frame = shown.exceptions.astype(bool)
     exceptions = shown.exceptions[may_have_frame].tolist()
@@ -135,8 +135,8 @@ def _traced_texts(shown: ShownColumns) -> tuple[Integers, list[str]]:
     return rows[has_frame], texts[has_frame].tolist()
 
 
-def _are_traces(texts: Objects) -> Mask:
-    found: Mask = texts.astype(bool)
+def _are_traces(texts: Objects, candidates: Mask) -> Mask:
+    found = candidates.copy()
     found[found] = containing(texts[found].tolist(), "\n")
     found[found] = mask_of(map(stack_trace_in, texts[found]))
     return found

@@ -10,21 +10,15 @@ from collections.abc import Sequence
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import (
-    Objects,
-    containing,
-    identical_to,
-    mask_of,
-)
+from millstream_server.logs.columns.lists import Objects, identical_to, mask_of
 from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.members.flat import MISSING
-from millstream_server.logs.line.fields import FIELD_SIGNS
 from millstream_server.logs.line.levels import LEVEL, rank_of
 
-# After a level, only a whole line of JSON or logfmt is shown as a layer.
-_WHOLE_LINE_START = re.compile(r"\s*+\{|[\w.-]++=")
-_INVISIBLE = ("\x1b", "#033", "\ufeff")
+# After a level, only a whole line of JSON or logfmt is shown as a layer. A colour code could hide
+# its start, but ``ShownColumns`` leaves coloured messages to the parser.
+_WHOLE_LINE_START = re.compile(r"\s*+\{|\ufeff|[\w.-]++=")
 
 
 class ShownChains(LayerChains):
@@ -41,11 +35,7 @@ def _is_last(group: LayerGroup) -> Mask:
     if group.format.is_wrapper:
         return np.zeros(len(group.rows), bool)
     is_last: Mask = _states_level(group) & group.inner.astype(bool)
-    messages = group.inner[is_last].tolist()
-    may_be_line = containing(messages, FIELD_SIGNS)
-    signed = group.inner[is_last][may_be_line]
-    may_be_line[may_be_line] = mask_of(map(_WHOLE_LINE_START.match, signed))
-    is_last[is_last] = ~may_be_line & ~containing(messages, _INVISIBLE)
+    is_last[is_last] = ~mask_of(map(_WHOLE_LINE_START.match, group.inner[is_last].tolist()))
     return is_last
 
 

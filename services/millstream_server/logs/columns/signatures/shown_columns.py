@@ -33,6 +33,7 @@ from millstream_server.logs.columns.parsing.members.flat import MISSING
 from millstream_server.logs.columns.parsing.parsed_lines import is_json, layer_places
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.signatures.outlines import outlines_of
+from millstream_server.logs.columns.signatures.unusual_messages import are_unusual
 from millstream_server.logs.columns.table import Integers, group_rows
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.line.core_fields import EXCEPTION
@@ -57,6 +58,8 @@ class ShownColumns:
         self.reasons: Objects = np.full(len(lines), "", object)
         self.statements: Objects = np.full(len(lines), "", object)
         self.has_body: Mask = np.zeros(len(lines), bool)
+        #: The lines whose message may have a stack trace.
+        self.may_have_trace: Mask = np.zeros(len(lines), bool)
         self._needs_parser = chains.is_unsure.copy()
         detailed = self._ask_by_structure()
         self.messages = self._read_messages()
@@ -71,6 +74,7 @@ class ShownColumns:
         self.reasons[row] = parts.reason
         self.statements[row] = parts.statement
         self.has_body[row] = parts.body is not None
+        self.may_have_trace[row] = True
 
     def _ask_by_structure(self) -> Integers:
         """Set the layer counts, exceptions and reasons of the lines for which they are not
@@ -103,10 +107,11 @@ class ShownColumns:
             parts = shown_parts(lines.line(rows.item(example)))
             own_texts = texts[:, example].tolist()
             layer_counts[structure] = parts.layer_count
-            if parts.exception in own_texts and parts.reason in own_texts:
+            has_all_layers = parts.layer_count <= self._layer_counts[rows[example]]
+            if has_all_layers and parts.exception in own_texts and parts.reason in own_texts:
                 exception_places[structure] = own_texts.index(parts.exception)
                 reason_places[structure] = own_texts.index(parts.reason)
-            else:  # The text is within an array.
+            else:  # The text is within an array, or a colour code has hidden a layer.
                 needs_parser[structure] = True
         self._needs_parser[rows] = needs_parser[structures]
         indexes = np.arange(len(rows))
@@ -134,9 +139,12 @@ class ShownColumns:
                     bodies = last.only(identical_to(last.inner, None))
                     inner[bodies.rows] = ""
                     self._add_outlines(bodies)
-        messages, _ = visible_texts(inner)
-        self.statements = np.where(self.has_body, self.statements, messages)
-        return messages
+        unusual = np.flatnonzero(are_unusual(inner.tolist()))
+        self.may_have_trace[unusual] = True
+        inner[unusual], is_coloured = visible_texts(inner[unusual])
+        self._needs_parser[unusual[is_coloured]] = True
+        self.statements = np.where(self.has_body, self.statements, inner)
+        return inner
 
     def _add_outlines(self, bodies: LayerGroup) -> None:
         if len(bodies.rows):

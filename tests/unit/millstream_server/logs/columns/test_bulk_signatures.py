@@ -54,6 +54,7 @@ DETAILS = (
     *(True, None, 1.5, [], ["tea"], {}, TRACE.format("tea", 1), TRACE.format("mug", 2)),
     *("ERROR no stock", "WARN a=1", "level=error msg=lost", "msg=lost err=tea", '{"msg":"lost"}'),
     *('{"level":"error","msg":"lost"}', '{"level":"error","msg":""}', '{"type":"a"}'),
+    *("\x1b[0mmsg=lost", "msg#033[0m=lost", '\ufeff{"msg":"lost"}', "\ufeffmsg=lost", "lost\r\n"),
 )
 
 

@@ -20,10 +20,7 @@ from millstream_server.logs.line.formats.json_object import JsonNumber
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.line.levels import LEVEL, usual_name
 from millstream_server.search.language.numbers import number_in
-from millstream_server.search.results.fields.tallying.members import (
-    Member,
-    as_objects,
-)
+from millstream_server.search.results.fields.tallying.members import Member, as_objects
 from millstream_server.search.results.fields.tallying.precedence import ShownValues
 from millstream_server.search.results.fields.tallying.records import DecodedRecords
 
@@ -143,9 +140,8 @@ def _inferred_types(counts: Mapping[str, int]) -> Iterator[tuple[str, int]]:
         is_number = np.ones(len(texts), bool)
     else:
         is_number = ~mask_of(map(str.lstrip, texts, repeat(_NUMBER_SIGNS)))
-        is_number[is_number] = accepted_texts(
-            _ANY_NUMBER, list(compress(texts, is_number.tolist()))
-        )
+        candidates = list(compress(texts, is_number.tolist()))
+        is_number[is_number] = accepted_texts(_ANY_NUMBER, candidates)
     is_boolean = mask_of(map(_BOOLEANS.__contains__, texts))
     masks = {"number": is_number, "boolean": is_boolean, "string": ~is_number & ~is_boolean}
     for name, mask in masks.items():

@@ -12,7 +12,6 @@ from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.lists import (
     Objects,
     are_texts,
-    containing,
     identical_to,
     lengths_of,
     mask_of,
@@ -21,6 +20,7 @@ from millstream_server.logs.columns.parsing.layers.chains import LayerChains
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.members.entries import numbered
 from millstream_server.logs.columns.parsing.members.json_objects import JsonObjects
+from millstream_server.logs.columns.signatures.unusual_messages import are_unusual
 from millstream_server.logs.columns.table import Cells, Integers
 from millstream_server.logs.columns.texts import visible_texts
 from millstream_server.logs.line.fields import Fields, ParsedLine
@@ -54,8 +54,6 @@ from millstream_server.search.results.portions import Portion
 KEY = Part("key")
 _TOPIC = Part("topic", has_types=True)
 _LIFTING_KEYS = [key for _, keys, row in KEYED_ROWS if row.lifted for key in keys]
-# A text without these is visible as it is, and has no stack trace.
-_UNUSUAL_PARTS = ("\n", "\r", "\x1b", "#033", "\ufeff")
 
 
 class LineMessages(NamedTuple):
@@ -209,7 +207,7 @@ def _messages_of(chains: LayerChains) -> LineMessages:
             is_inner[group.rows[has_inner]] = True
             if depth == 0:
                 is_present[group.rows] = has_inner
-    unusual = np.flatnonzero(containing(texts.tolist(), _UNUSUAL_PARTS))
+    unusual = np.flatnonzero(are_unusual(texts.tolist()))
     changing = unusual[is_inner[unusual]]
     texts[changing], _ = visible_texts(texts[changing])
     needs_parser = chains.is_unsure.copy()
