@@ -145,10 +145,12 @@ class SeriesRanking:
         names = list(self._counts)
         scores = yield from self._scores(names)
         lowest = yield from _nth_highest(scores, wanted)
-        is_best = list(map(le, repeat(lowest), scores))
-        yield
-        negated = map(neg, compress(scores, is_best))
-        best = list(map(RankedSeries, negated, compress(names, is_best)))
+        best: list[RankedSeries] = []
+        for series, own_scores in zip(in_portions(names), in_portions(scores), strict=True):
+            is_best = list(map(le, repeat(lowest), own_scores))
+            negated = map(neg, compress(own_scores, is_best))
+            best += map(RankedSeries, negated, compress(series, is_best))
+            yield
         return (yield from sorted_in_steps(best))
 
     def bounds(self, series: Sequence[str]) -> Steps[list[float]]:
