@@ -24,8 +24,15 @@ class SplitPieceCollector(LineCollector):
         self._pieces: list[pb.LinePiece] = []
         self._content_bytes = 0
 
-    def add_row(self, rows: SelectedRows, index: int) -> None:
-        """Add a record if it is a piece."""
+    def add_rows(self, rows: SelectedRows) -> int:
+        """Add the nearest rows that are pieces, and return the number of rows passed."""
+        for index in rows.one_by_one():
+            self._add_if_piece(rows, index)
+            if self.is_full or rows.context.is_late():
+                return rows.count_through(index)
+        return len(rows)
+
+    def _add_if_piece(self, rows: SelectedRows, index: int) -> None:
         _, _, key, value, headers = rows.record(index)
         split_ids = split_ids_in(headers)
         if not split_ids:

@@ -54,7 +54,7 @@ class ExtractedCells(NamedTuple):
 
 
 class BlockMemory:
-    """What scans have computed for one block of one topic."""
+    """The results that scans have computed for one block of one topic."""
 
     def __init__(self) -> None:
         #: The size of the columns, which a subclass holds.
@@ -62,7 +62,7 @@ class BlockMemory:
         #: The most recently used lines come last.
         self.parsed: list[ParsedRows] = []
         self.extracted: dict[str, ExtractedCells] = {}
-        #: What is known about each row so far. The most recently created verdict comes last.
+        #: The verdict of each recent filter so far. The most recently created one comes last.
         self.verdicts: dict[Term, MatchVerdict] = {}
 
     @property

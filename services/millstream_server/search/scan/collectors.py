@@ -30,8 +30,6 @@ class LineCollector(ABC):
 
     #: True if the scan should stop, and leave the rest of its chunk to other scans.
     is_full = False
-    #: True if ``add`` needs the parsed line even when there is no filter.
-    needs_lines = False
     #: If set, a source may pass whole streams to this function instead of yielding their rows.
     stream_sink: StreamSink | None = None
 
@@ -39,14 +37,21 @@ class LineCollector(ABC):
         #: The filter that the scan applies. A collector may replace it with a cheaper equivalent.
         self.term = term
 
+    @abstractmethod
     def add_rows(self, rows: "SelectedRows") -> int:
         """Take rows that match, and return their number. A collector that is full or out of time
         may take only ``rows.nearest(count)``, but at least one row."""
-        for index in rows.one_by_one():
-            self.add_row(rows, index)
-            if self.is_full or rows.context.is_late():
-                return rows.count_through(index)
-        return len(rows)
+
+    @abstractmethod
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result into a response."""
+
+
+class PerLineCollector(LineCollector):
+    """Can take a single record, for the rows that it cannot take in bulk."""
+
+    #: True if ``add`` needs the parsed line even when there is no filter.
+    needs_lines = False
 
     def add_row(self, rows: "SelectedRows", index: int) -> None:
         """Pass one row to ``add``."""
@@ -59,6 +64,7 @@ class LineCollector(ABC):
             rows.line(index) if self.needs_lines or self.term is not None else None,
         )
 
+    @abstractmethod
     def add(
         self,
         sort_ms: int,
@@ -69,11 +75,6 @@ class LineCollector(ABC):
         line: ParsedLine | None,
     ) -> None:
         """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
-        raise NotImplementedError
-
-    @abstractmethod
-    def write(self, response: pb.SearchSpanResponse) -> None:
-        """Put the result into a response."""
 
 
 class SortedCollector(LineCollector):
@@ -96,7 +97,7 @@ class SortedCollector(LineCollector):
         """Take one of the ``unreturned`` rows."""
 
 
-class GroupCollector(LineCollector):
+class GroupCollector(PerLineCollector):
     """Takes lines that have been counted by their summaries or cells."""
 
     #: The groups in which the source must count.

@@ -17,6 +17,7 @@ import pyarrow as pa
 from millstream_server.logs.columns.buffers import Strings, strings_of
 from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
@@ -76,6 +77,16 @@ class RecordBlock(ABC):
     @abstractmethod
     def headers(self) -> HeaderSets:
         """The headers of each row."""
+
+    @cached_property
+    def origins(self) -> RowOrigins:
+        """The labels and the metadata that the headers determine."""
+        return RowOrigins.of(self.headers)
+
+    @cached_property
+    def value_sizes(self) -> Integers:
+        """The size of each value in bytes."""
+        return np.diff(self.value_strings.bounds)
 
     @abstractmethod
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:

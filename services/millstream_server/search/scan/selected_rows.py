@@ -5,37 +5,37 @@ For example, a count by ``path`` receives the rows that match ``status>=500``, a
 is extracted from these rows only. A cell that is still irregular needs ``line``.
 """
 
-import re
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
-from itertools import compress
 
 import numpy as np
 
 from millstream_server.logs.columns.buffers import listed, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
-from millstream_server.logs.columns.lists import mask_of
-from millstream_server.logs.columns.origins import label_fields
+from millstream_server.logs.columns.lists import integers_of
+from millstream_server.logs.columns.origins import RowOrigins, label_fields
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.fine_time import finer_digits, nanos_of
-from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, pushed_nanos
-from millstream_server.sealing.columns.nanos import line_nanos
+from millstream_server.logs.line.fine_time import nanos_of
+from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
+from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: Up to this many lines are parsed faster one by one, because the bulk parser has a fixed cost.
 HANDFUL = 48
 _UNPUSHED = -1
+# Most lines have no finer time, which ``nanos_of`` sees sooner than the bulk parser has started.
+_TIMED_LINES_MAX = 512
 # The filter, the collector and the standing queries of a scan share the lines that they parse.
 _SHARED_LINES_MAX = 2048
 _SHARED_LINE_BYTES_MAX = 2048
 
 
 class ScanContext:
-    """What all rows of one scan have in common."""
+    """The partition, the direction and the deadline that all rows of one scan share."""
 
     def __init__(
         self, topic: str, partition: int, *, backwards: bool, is_late: Callable[[], bool]
@@ -128,6 +128,17 @@ class SelectedRows:
         return self.block.headers.take(self.rows)
 
     @cached_property
+    def origins(self) -> RowOrigins:
+        """The labels and the metadata that the headers determine."""
+        origins = self.block.origins
+        return origins._replace(codes=self._own(origins.codes))
+
+    @cached_property
+    def value_sizes(self) -> Integers:
+        """The size of each value in bytes. A sealed segment knows it without reading the values."""
+        return self._own(self.block.value_sizes)
+
+    @cached_property
     def lines(self) -> ParsedLines:
         """The values and headers of exactly these rows. They may be parsed already."""
         return self.block.parsed(self.rows)
@@ -144,13 +155,11 @@ class SelectedRows:
         stored = self.block.stored_nanos()
         if stored is not None:
             return self._own(stored)
-        headers = self.headers
-        used, examples = group_rows(len(self), [headers.codes])
-        sets = map(headers.distinct.__getitem__, headers.codes[examples].tolist())
-        of_sets = [_UNPUSHED if nanos is None else nanos for nanos in map(pushed_nanos, sets)]
-        pushed = np.array(of_sets, np.int64).take(used)
-        nanos = pushed + headers.nanos
-        is_unpushed = pushed == _UNPUSHED
+        if 0 < len(self) <= HANDFUL:
+            _, _, _, values, headers = zip(*map(self.record, range(len(self))), strict=True)
+            return integers_of(map(record_nanos, values, headers, self.sort_ms.tolist()), len(self))
+        nanos = with_pushed_nanos(np.full(len(self), _UNPUSHED), self.headers)
+        is_unpushed = nanos == _UNPUSHED
         if is_unpushed.any():
             nanos[is_unpushed] = self.take(is_unpushed)._line_nanos()
         return nanos
@@ -207,18 +216,11 @@ class SelectedRows:
         return line
 
     def _line_nanos(self) -> Integers:
-        """Return ``nanos_of`` for each row. Only a line with further digits needs parsing."""
-        values = listed(taken(self.block.values, self.rows), b"")
-        patterns = map(finer_digits, (self.sort_ms % 1000).tolist())
-        has_digits = mask_of(map(re.Pattern.search, patterns, values))
-        finer = self.take(has_digits)
-        nanos = np.zeros(len(self), np.int64)
-        if len(finer) > HANDFUL:
-            nanos[has_digits] = line_nanos(finer.lines, finer.sort_ms)
-        else:
-            finer_values = compress(values, has_digits.tolist())
-            nanos[has_digits] = list(map(nanos_of, finer_values, finer.sort_ms.tolist()))
-        return nanos
+        """Return ``nanos_of`` for each row."""
+        if len(self) > _TIMED_LINES_MAX:
+            return line_nanos(self.lines, self.sort_ms)
+        values = listed(taken(self.block.values, self.rows), None)
+        return integers_of(map(nanos_of, values, self.sort_ms.tolist()), len(self))
 
     def _own(self, column: Integers) -> Integers:
         return column if len(self.rows) == len(column) else column[self.rows]

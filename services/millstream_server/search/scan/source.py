@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.messages import ScanFilter
-from millstream_server.storage.batches.kafka_records import Fields
 
 if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
     from millstream_server.logs.columns.cells import Mask
@@ -22,9 +21,8 @@ if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
     from millstream_server.sealing.format.manifest import UndecodableBatch
     from millstream_server.search.scan.record_block import RecordBlock
 
-#: Takes streams, and records whose streams are unknown. Returns False, and takes nothing, if they
-#: are too many.
-StreamSink = Callable[[Iterable["StreamCount"], Iterable[Fields]], bool]
+#: Takes streams. Returns False, and takes nothing, if they are too many.
+StreamSink = Callable[[Iterable["StreamCount"]], bool]
 
 
 class UnreadableError(Exception):

@@ -26,7 +26,7 @@ from millstream_server.search.results.samples.functions import (
 )
 from millstream_server.search.results.samples.states import SampleStates, series_bytes, write_series
 from millstream_server.search.results.samples.windows import SampleWindows
-from millstream_server.search.scan.collectors import GroupCollector, LineCollector
+from millstream_server.search.scan.collectors import GroupCollector, LineCollector, PerLineCollector
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
 from millstream_server.storage.batches.kafka_records import Fields
@@ -46,7 +46,7 @@ def sample_collector(request: pb.SearchSpanRequest, term: Term | None) -> LineCo
     return _BulkSampleCollector(request, term)
 
 
-class _SampleCollector(LineCollector):
+class _SampleCollector(PerLineCollector):
     """Passes single lines through the pipeline, and keeps the states."""
 
     needs_lines = True

@@ -10,12 +10,14 @@ from functools import cache
 from hashlib import blake2b
 from typing import NamedTuple
 
+import numpy as np
 from msgspec import json
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.streams import TOPIC, stream_labels
-from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS
+from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.search.language.terms import Term
 from millstream_server.search.logql.pipeline.label_filters import acceptor_for
 from millstream_server.search.logql.pipeline.pipeline import Pipeline
@@ -23,9 +25,9 @@ from millstream_server.search.scan.collectors import LineCollector
 from millstream_server.search.scan.selected_rows import SelectedRows
 from millstream_server.storage.batches.kafka_records import Fields
 
-# A portion may have a stream for each line, and their items must fit into a response.
-_PORTION_LINES = 4096
-_PORTION_BYTES = 512 * 1024
+# A scan cannot stop within a portion, so these limits keep each one short.
+_PORTION_LINES = 32_768
+_PARSED_LINES_MAX = 1024
 # A scan stops at this size of its items, because the broker decodes them on its event loop.
 _CHARACTERS_MAX = 512 * 1024
 
@@ -36,6 +38,11 @@ class _NewStreams(NamedTuple):
     items: set[str]
     lines: int
     size_bytes: int
+
+    @property
+    def fits(self) -> bool:
+        """True if a response has space for the items."""
+        return sum(map(len, self.items)) <= _CHARACTERS_MAX
 
 
 class StreamCollector(LineCollector):
@@ -56,16 +63,23 @@ class StreamCollector(LineCollector):
             self.stream_sink = self._try_add
 
     def add_rows(self, rows: SelectedRows) -> int:
-        """Take the nearest portion of the rows that match."""
-        part = rows.nearest(_PORTION_LINES)
-        raw = part.lines.raw
-        sizes = raw.sizes + raw.headers.sizes(0)
-        totals = (sizes[::-1] if rows.context.backwards else sizes).cumsum()
-        part = part.nearest(1 + int(totals.searchsorted(_PORTION_BYTES)))
-        streams, left = streams_in(part.lines)
-        records = map(part.record, part.one_by_one(left))
-        self._keep(self._new_in([*streams, *map(_stream_of, records)]))
-        return len(part)
+        """Take the nearest portion of the rows that match. A portion may have a stream for each
+        line, so it is halved until its items fit into a response."""
+        portion = rows.nearest(_PORTION_LINES)
+        while True:
+            streams, left = count_streams(
+                portion.table(STANDARD_FIELDS),
+                portion.origins,
+                portion.value_sizes,
+                np.ones(len(portion), bool),
+            )
+            if left.sum() <= _PARSED_LINES_MAX:
+                streams += map(_stream_of, map(portion.record, portion.one_by_one(left)))
+                new = self._new_in(streams)
+                if new.fits or len(portion) == 1:
+                    self._keep(new)
+                    return len(portion)
+            portion = portion.nearest(len(portion) // 2)
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the items into a response."""
@@ -74,12 +88,11 @@ class StreamCollector(LineCollector):
             response.streams.lines = self._lines
             response.streams.size_bytes = self._size_bytes
 
-    def _try_add(self, streams: Iterable[StreamCount], records: Iterable[Fields]) -> bool:
-        new = self._new_in([*streams, *map(_stream_of, records)])
-        fits = sum(map(len, new.items)) <= _CHARACTERS_MAX
-        if fits:
+    def _try_add(self, streams: Iterable[StreamCount]) -> bool:
+        new = self._new_in(streams)
+        if new.fits:
             self._keep(new)
-        return fits
+        return new.fits
 
     def _new_in(self, streams: Iterable[StreamCount]) -> _NewStreams:
         items: set[str] = set()

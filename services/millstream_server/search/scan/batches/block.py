@@ -80,6 +80,10 @@ class BatchBlock(RecordBlock):
     def headers(self) -> HeaderSets:
         return self._columns.headers
 
+    @cached_property
+    def origins(self) -> RowOrigins:
+        return self._columns.origins
+
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the fields that were extracted from all rows, and the labels of the headers."""
         columns = {}

@@ -9,6 +9,7 @@ import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Strings, numbers_of, strings_of
 from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.format.manifest import RowGroup
 from millstream_server.sealing.rows import schema
@@ -106,6 +107,18 @@ class SealedBlock(RecordBlock):
             columns.column_bytes += columns.headers.codes.nbytes + columns.headers.nanos.nbytes
             columns.column_bytes += _HEADER_GROWTH * columns.headers.distinct.array.nbytes
         return columns.headers
+
+    @cached_property
+    def origins(self) -> RowOrigins:
+        """The origins from the stream summaries, if the index has them."""
+        has_headers = any(group.has_headers for group in self._groups)
+        summaries = self._segment.stream_summaries() if has_headers else None
+        origins = None if summaries is None else summaries.origins(self.numbers)
+        return RowOrigins.of(self.headers) if origins is None else origins
+
+    @cached_property
+    def value_sizes(self) -> Integers:
+        return numbers_of(self._array(schema.LENGTH))
 
     def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
         """Return the field columns and the labels. One read serves later calls for its fields."""

@@ -21,9 +21,8 @@ from millstream_server.search.scan.source import Selection, SourceStep
 
 # Each read has a fixed cost, so the field columns of several row groups are read together.
 _GROUPS_PER_READ = 8
-# A scan cannot stop while it lists streams, so these limits keep each step short.
+# A scan cannot stop while it lists streams, so this limit keeps each step short.
 _LISTED_GROUPS_PER_STEP = 64
-_PARSED_PER_STEP = 1024
 
 
 class SealedRecordSource:
@@ -185,13 +184,12 @@ class SealedRecordSource:
         return not (possible & ~(certain & is_regular)).any()
 
     def _listed(self, run: list[int], selection: Selection) -> Iterator[SourceStep]:
-        """List the streams of some row groups. A whole row group needs only its summary. Columns
+        """List the streams of some row groups. A whole row group needs only its summary. Blocks
         serve the borders of a time range, and files without stream summaries."""
         if self._is_whole(run[0]) and self._list_summaries(run, selection):
             yield self._step(run)
         elif len(run) == 1:
-            block = self._block(run)
-            yield self._step(run, None if self._list_columns(block, selection) else block)
+            yield self._step(run, self._block(run))
         else:
             yield from self._listed(run[: len(run) // 2], selection)
             yield from self._listed(run[len(run) // 2 :], selection)
@@ -202,13 +200,4 @@ class SealedRecordSource:
         if summaries is None:
             return False
         streams, unknown = summaries.of(run)
-        return not unknown and selection.stream_sink(streams, ())
-
-    def _list_columns(self, block: SealedBlock, selection: Selection) -> bool:
-        assert selection.stream_sink is not None
-        wanted = np.zeros(block.row_count, bool)
-        wanted[block.rows_in(self._offsets, self._times_ms)] = True
-        streams, left = self._segment.streams(block.numbers[0], wanted)
-        if left.sum() > _PARSED_PER_STEP:
-            return False
-        return selection.stream_sink(streams, map(block.record, np.flatnonzero(left).tolist()))
+        return not unknown and selection.stream_sink(streams)
