@@ -2,34 +2,29 @@
 
 import time
 from collections.abc import Callable
+from functools import cache
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.raw_lines import RawLines
-from millstream_server.logs.line.formats.table import FORMATS
-from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.runtime.system.worker_process import serve
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.search.results.split_pieces import examine_split_lines
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.collectors import kind_of
 from millstream_server.search.scan.scan import scan
-from millstream_server.search.scan.sealed.scanner import SealedScanner
 from millstream_server.search.scan.source import UnreadableError
+from millstream_server.search.warm_up import warm_up_steps
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
 _BLOCKS = BlockCache()
-_SEALED = SealedScanner(SystemFiles(), _BLOCKS)
 
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a chunk."""
     if task.HasField("split_lines"):
         return pb.ScanResult(findings=examine_split_lines(task))
-    scan_source = _scan_batches if task.HasField("segment") else _SEALED.scan
+    scan_source = _scan_batches if task.HasField("segment") else _sealed_scanner()
     begin_s = time.process_time()
     wall_s = time.monotonic() + _SCAN_S
     cpu_s = begin_s + _SCAN_S
@@ -68,14 +63,17 @@ def _scan_batches(task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResu
     return pb.ScanResult(response=scan(source, task.request, is_late))
 
 
-def _compile_formats() -> None:
-    """Let the bulk parser compile its patterns, so that no search waits for that."""
-    samples = [sample.text.encode() for row in FORMATS for sample in row.samples]
-    ParsedLines(RawLines.of(samples)).table(STANDARD_FIELDS)
+@cache
+def _sealed_scanner() -> Callable[[pb.ScanTask, Callable[[], bool]], pb.ScanResult]:
+    """Load the Parquet reader on first use, because a search of recent lines does not need it."""
+    from millstream_server.runtime.system.production import SystemFiles
+    from millstream_server.search.scan.sealed.scanner import SealedScanner
+
+    return SealedScanner(SystemFiles(), _BLOCKS).scan
 
 
 if __name__ == "__main__":
     serve(
         lambda task: run_task(pb.ScanTask.FromString(task)).SerializeToString(),
-        when_first_idle=_compile_formats,
+        idle_steps=warm_up_steps(),
     )

@@ -10,7 +10,7 @@ import select
 import socket
 import struct
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from millstream_server.runtime.system.memory import (
     collect_garbage_rarely,
@@ -22,11 +22,9 @@ LENGTH = struct.Struct("<I")
 _IDLE_S = 0.25
 
 
-def serve(
-    run_task: Callable[[bytes], bytes], when_first_idle: Callable[[], None] | None = None
-) -> None:
-    """Run the broker's tasks until it closes the socket. ``when_first_idle`` is called once, in the
-    first pause between two tasks."""
+def serve(run_task: Callable[[bytes], bytes], idle_steps: Iterator[None] | None = None) -> None:
+    """Run the broker's tasks until it closes the socket. ``idle_steps`` advances in the pauses
+    between tasks, so a task waits for one step at most."""
     # If memory runs out, the kernel spares the broker.
     prefer_as_oom_victim()
     keep_big_blocks_on_the_heap()
@@ -42,13 +40,19 @@ def serve(
             result = run_task(task)
             broker.sendall(LENGTH.pack(len(result)) + result)
             # The broker sends one task at a time, so the buffer cannot hold the next one.
-            if when_first_idle is not None and not _has_input(broker):
-                when_first_idle()
-                when_first_idle = None
+            if idle_steps is not None and _advance(idle_steps, broker):
+                idle_steps = None
 
 
-def _has_input(broker: socket.socket) -> bool:
-    readable, _, _ = select.select([broker], [], [], _IDLE_S)
+def _advance(steps: Iterator[None], broker: socket.socket) -> bool:
+    """Take steps during a pause. Returns True if none is left."""
+    if _has_input(broker, _IDLE_S):
+        return False
+    return not any(_has_input(broker, 0) for _ in steps)
+
+
+def _has_input(broker: socket.socket, timeout_s: float) -> bool:
+    readable, _, _ = select.select([broker], [], [], timeout_s)
     return bool(readable)
 
 

@@ -87,32 +87,45 @@ class BlockCache:
     def __init__(self, bytes_max: int = _CACHE_BYTES) -> None:
         self._bytes_max = bytes_max
         self._memories: OrderedDict[Hashable, BlockMemory] = OrderedDict()
+        # The last measured size of each memory, and the memories that may have grown since then.
+        self._sizes: dict[Hashable, int] = {}
+        self._in_use: set[Hashable] = set()
 
     @property
     def size_bytes(self) -> int:
         """An estimate of the memory. It grows while a scan works on the blocks."""
-        return sum(memory.size_bytes for memory in self._memories.values())
+        for key in self._in_use & self._memories.keys():
+            self._sizes[key] = self._memories[key].size_bytes
+        return sum(self._sizes.values())
 
     def get(self, key: Hashable) -> BlockMemory | None:
         """Return the memory of a block, if it is cached."""
         if key in self._memories:
             self._memories.move_to_end(key)
+            self._in_use.add(key)
         return self._memories.get(key)
 
     def put(self, key: Hashable, memory: BlockMemory) -> None:
         """Add or replace the memory of a block."""
         self._memories.pop(key, None)
         self._memories[key] = memory
-        self.trim()
+        self._in_use.add(key)
+        self._evict()
 
     def trim(self) -> None:
-        """Free memory until the cache is within its limit."""
+        """Free memory after a scan, until the cache is within its limit."""
+        self._evict()
+        self._in_use.clear()
+
+    def _evict(self) -> None:
         excess_bytes = self.size_bytes - self._bytes_max
-        for memory in self._memories.values():
+        for key, memory in self._memories.items():
             if excess_bytes <= 0:
                 return
-            excess_bytes -= sum(parsed.size_bytes for parsed in memory.parsed)
-            memory.parsed = []
+            if memory.parsed:
+                memory.parsed = []
+                excess_bytes -= self._sizes[key] - memory.size_bytes
+                self._sizes[key] = memory.size_bytes
         while excess_bytes > 0:
-            _, memory = self._memories.popitem(last=False)
-            excess_bytes -= memory.size_bytes
+            key, _ = self._memories.popitem(last=False)
+            excess_bytes -= self._sizes.pop(key)

@@ -41,7 +41,7 @@ def rows_with_literals(prefilter: Prefilter, block: RecordBlock, rows: Integers)
         rows = found
         if not len(rows):
             break
-    if shares:
+    if shares and not block.is_preselected:
         prefilter.prefer(min(shares, key=shares.__getitem__))
     return rows
 

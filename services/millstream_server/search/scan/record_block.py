@@ -38,6 +38,8 @@ class RecordBlock(ABC):
 
     #: True if sealing has stored columns for the frequent fields.
     is_sealed = False
+    #: True if the rows may have been chosen by a literal, so that they are not typical.
+    is_preselected = False
 
     def __init__(self, row_count: int, memory: BlockMemory) -> None:
         self.row_count = row_count
@@ -107,6 +109,9 @@ class RecordBlock(ABC):
     def keep(self) -> None:  # noqa: B027 (most blocks are kept anyway)
         """Note that another scan will soon need this block."""
 
+    def share_verdict(self, term: Term) -> None:  # noqa: B027 (most blocks have their own rows)
+        """Pass the verdict of a filter to the blocks from which the rows were copied."""
+
     def rows_in(self, offsets: range, times_ms: range) -> Integers:
         """Return the rows at some offsets and in a time range."""
         return np.flatnonzero(within(self.offsets, offsets) & within(self.sort_ms, times_ms))
@@ -120,6 +125,11 @@ class RecordBlock(ABC):
         """The buffers of the values."""
         return strings_of(self.values)
 
+    def value_bytes(self, rows: Integers) -> int:
+        """Return the total size of some values, which are about to be read."""
+        bounds = self.value_strings.bounds
+        return int((bounds[rows + 1] - bounds[rows]).sum())
+
     def record(self, row: int) -> Fields:
         """Return the key, the value and the headers of one row. Its deltas are zero."""
         value = _item_of(self.value_strings, row)
@@ -130,10 +140,9 @@ class RecordBlock(ABC):
         and the filter narrows it in place."""
         verdicts = self._memory.verdicts
         if term not in verdicts:
-            certain, possible = term.decide(self.stored_fields(fields_named_by(term)))
             if len(verdicts) >= _VERDICTS_MAX:
                 del verdicts[next(iter(verdicts))]
-            verdicts[term] = MatchVerdict(certain.copy(), possible.copy())
+            verdicts[term] = self._first_verdict(term)
         return verdicts[term]
 
     def parsed(self, rows: Integers) -> ParsedLines:
@@ -165,6 +174,10 @@ class RecordBlock(ABC):
             table = parsed.lines.table(missing)
             extracted |= {name: ExtractedCells(parsed.rows, table.cells(name)) for name in missing}
         return FieldTable(len(rows), {name: _cells_at(extracted[name], rows) for name in names})
+
+    def _first_verdict(self, term: Term) -> MatchVerdict:
+        certain, possible = term.decide(self.stored_fields(fields_named_by(term)))
+        return MatchVerdict(certain.copy(), possible.copy())
 
     def _parsed_around(self, rows: Integers) -> ParsedRows:
         """Return lines that include these rows. Further rows cost little if they are parsed."""

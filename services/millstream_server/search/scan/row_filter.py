@@ -14,9 +14,7 @@ The stages narrow the block's own verdict, so a later scan of a cached block rep
 from typing import NamedTuple
 
 import numpy as np
-import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import string_array, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.table import Integers
 from millstream_server.search.language.terms import Term
@@ -28,8 +26,8 @@ from millstream_server.search.scan.record_block import RecordBlock, fields_named
 from millstream_server.search.scan.selected_rows import SelectedRows
 
 # The line parser reads such rows in less time than the prefilter needs to start.
-_TINY_ROWS_MAX = 6
-_TINY_BYTES_MAX = 4096
+_TINY_ROWS_MAX = 24
+_TINY_BYTES_MAX = 16 * 1024
 
 
 class Matches(NamedTuple):
@@ -49,8 +47,15 @@ class RowFilter:
 
     def matches(self, rows: SelectedRows) -> Matches:
         """Run all stages."""
-        rows = self.screen(rows)
-        return self.verify(self.decide(rows)) if self.is_open(rows).any() else Matches(rows)
+        return self.among_screened(self.screen(rows))
+
+    def among_screened(self, rows: SelectedRows) -> Matches:
+        """Run the stages after ``screen``."""
+        if self._term is None or not self.is_open(rows).any():
+            return Matches(rows)
+        matches = self.verify(self.decide(rows))
+        rows.block.share_verdict(self._term)
+        return matches
 
     def screen(self, rows: SelectedRows) -> SelectedRows:
         """Return the rows that neither the stored fields nor the prefilter exclude."""
@@ -75,7 +80,7 @@ class RowFilter:
             self._term,
             open_rows.lines,
             topic=rows.context.topic,
-            read_keys=lambda: _keys_of(open_rows),
+            read_keys=lambda: open_rows.keys,
             stored=open_rows.stored_table(fields_named_by(self._term)),
         )
         certain, possible = rows.block.verdict(self._term)
@@ -113,12 +118,4 @@ class RowFilter:
 def _are_tiny(block: RecordBlock, rows: Integers) -> bool:
     if not 0 < len(rows) <= _TINY_ROWS_MAX:
         return not len(rows)
-    bounds = block.value_strings.bounds
-    return bool((bounds[rows + 1] - bounds[rows]).sum() <= _TINY_BYTES_MAX)
-
-
-def _keys_of(rows: SelectedRows) -> pa.Array:
-    keys = rows.block.keys
-    if keys is None:
-        return pa.nulls(len(rows), pa.binary())
-    return taken(string_array(keys), rows.rows)
+    return block.value_bytes(rows) <= _TINY_BYTES_MAX

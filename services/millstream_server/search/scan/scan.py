@@ -9,7 +9,7 @@ the bulk parser needs a bounded time for a block. Only the line parser and a ful
 within a block, which is then cached for the next scan.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
@@ -35,12 +35,15 @@ from millstream_server.search.scan.messages import (
 )
 from millstream_server.search.scan.probes import Probes
 from millstream_server.search.scan.row_filter import RowFilter
+from millstream_server.search.scan.screened_steps import ScreenedStep, joined_steps
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from millstream_server.search.scan.source import RecordSource, Selection, SourceStep, overlap
 
 # The bulk work on a block can use up the time. A scan that is late still examines one in this many
 # of its rows one by one, which limits how often the block is scanned.
 _LATE_SCANS_PER_BLOCK = 64
+# A block of copied rows counts as the rows that had to be read for it.
+_USUAL_ROW_BYTES = 512
 # Reading a block of this size takes longer than starting another scan.
 _LARGE_BLOCK_BYTES = 2 * 1024 * 1024
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
@@ -151,11 +154,11 @@ class _ChunkScan:
         """Pass the matching rows to the collector. If the scan stops early, return the offset at
         which the scanned part borders on the rest."""
         collector = self._collector
-        for step in self._source.steps(self._selection()):
+        for step, rows in self._screened_steps():
+            self._begin(step, rows)
             if step.counts is not None:
                 assert isinstance(collector, GroupCollector)
                 collector.add_groups(step.counts)
-            rows = self._open(step)
             last_offset = None if rows is None else self._collect(rows)
             if rows is not None and last_offset is not None:
                 rows.block.keep()
@@ -166,9 +169,21 @@ class _ChunkScan:
                 return self._far_border(step)
         return None
 
+    def _screened_steps(self) -> Iterator[ScreenedStep]:
+        steps = map(self._screened, self._source.steps(self._selection()))
+        # These scans should not read ahead of their collector.
+        if self._request.needs_few_hits or self._kind.is_standing or self._collector.stream_sink:
+            return steps
+        return joined_steps(steps, self._is_late)
+
+    def _screened(self, step: SourceStep) -> ScreenedStep:
+        rows = self._rows_of(step)
+        rows = None if rows is None else self._filter.screen(rows)
+        return ScreenedStep(step, rows or None)
+
     def _collect(self, rows: SelectedRows) -> int | None:
-        """Filter and collect the rows of a block. If that stops early, return the last offset."""
-        matching, last_offset = self._filter.matches(rows)
+        """Filter and collect screened rows. If that stops early, return the last offset."""
+        matching, last_offset = self._filter.among_screened(rows)
         self._response.has_matches |= len(matching) > 0 and not self._kind.is_standing
         rest = matching
         while len(rest):
@@ -188,7 +203,8 @@ class _ChunkScan:
         first = FirstHits(collector, self._filter, count, backwards=self._backwards)
         border = None
         for step in self._source.steps(self._selection()):
-            rows = self._open(step)
+            rows = self._rows_of(step)
+            self._begin(step, rows)
             if rows is not None and not first.add(rows):
                 if not first.has_hits:
                     return self._scan_by_offset()
@@ -220,15 +236,19 @@ class _ChunkScan:
             return True
         return bound_ms <= first.last_ms if self._backwards else bound_ms >= first.last_ms
 
-    def _open(self, step: SourceStep) -> SelectedRows | None:
-        """Return the rows of a step that are in the chunk and the time range, if there are any."""
+    def _begin(self, step: SourceStep, rows: SelectedRows | None) -> None:
+        """Report the undecodable batches of a step, and start the deadline for its rows."""
+        if rows is not None:
+            self._deadline.begin(max(rows.block.row_count, step.size_bytes // _USUAL_ROW_BYTES))
         for batch in step.undecodable:
             own = overlap(range(batch.base_offset, batch.next_offset), step.offsets)
             if overlap(own, self._offsets) and batch.max_sort_ms >= self._times_ms.start:
                 report_undecodable(self._response, batch.base_offset, batch.reason)
+
+    def _rows_of(self, step: SourceStep) -> SelectedRows | None:
+        """Return the rows of a step that are in the chunk and the time range, if there are any."""
         if step.block is None:
             return None
-        self._deadline.begin(step.block.row_count)
         rows = step.rows_in(self._offsets, self._times_ms)
         return SelectedRows(step.block, rows, self._context) if len(rows) else None
 

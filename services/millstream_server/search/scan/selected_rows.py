@@ -9,8 +9,9 @@ from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
 
 import numpy as np
+import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import listed, taken
+from millstream_server.logs.columns.buffers import string_array, taken
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.lists import integers_of
@@ -18,16 +19,14 @@ from millstream_server.logs.columns.origins import RowOrigins, label_fields
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines, has_cells
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.logs.line.fields import ParsedLine
-from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.streams import PUSHED_FIELD, derived_nanos, record_nanos
-from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
+from millstream_server.sealing.columns.nanos import line_nanos
 from millstream_server.search.scan.record_block import RecordBlock
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: Up to this many lines are parsed faster one by one, because the bulk parser has a fixed cost.
 HANDFUL = 48
-_UNPUSHED = -1
-# Most lines have no finer time, which ``nanos_of`` sees sooner than the bulk parser has started.
+# Most lines have no finer time, which shows without parsing. That is quicker for a page of hits.
 _TIMED_LINES_MAX = 512
 # The filter, the collector and the standing queries of a scan share the lines that they parse.
 _SHARED_LINES_MAX = 2048
@@ -123,6 +122,14 @@ class SelectedRows:
         return self._own(self.block.epochs)
 
     @cached_property
+    def keys(self) -> pa.Array:
+        """The key of each row, as a binary array that may have nulls."""
+        keys = self.block.keys
+        if keys is None:
+            return pa.nulls(len(self), pa.binary())
+        return taken(string_array(keys), self.rows)
+
+    @cached_property
     def headers(self) -> HeaderSets:
         """The headers. Unlike ``lines``, this does not read the values."""
         return self.block.headers.take(self.rows)
@@ -155,14 +162,10 @@ class SelectedRows:
         stored = self.block.stored_nanos()
         if stored is not None:
             return self._own(stored)
-        if 0 < len(self) <= HANDFUL:
-            _, _, _, values, headers = zip(*map(self.record, range(len(self))), strict=True)
-            return integers_of(map(record_nanos, values, headers, self.sort_ms.tolist()), len(self))
-        nanos = with_pushed_nanos(np.full(len(self), _UNPUSHED), self.headers)
-        is_unpushed = nanos == _UNPUSHED
-        if is_unpushed.any():
-            nanos[is_unpushed] = self.take(is_unpushed)._line_nanos()
-        return nanos
+        if not 0 < len(self) <= _TIMED_LINES_MAX:
+            return line_nanos(self.lines, self.sort_ms)
+        _, _, _, values, headers = zip(*map(self.record, range(len(self))), strict=True)
+        return integers_of(map(record_nanos, values, headers, self.sort_ms.tolist()), len(self))
 
     @cached_property
     def loki_nanos(self) -> Integers:
@@ -214,13 +217,6 @@ class SelectedRows:
         if line.is_too_deep:
             self.context.too_deep_offset = offset
         return line
-
-    def _line_nanos(self) -> Integers:
-        """Return ``nanos_of`` for each row."""
-        if len(self) > _TIMED_LINES_MAX:
-            return line_nanos(self.lines, self.sort_ms)
-        values = listed(taken(self.block.values, self.rows), None)
-        return integers_of(map(nanos_of, values, self.sort_ms.tolist()), len(self))
 
     def _own(self, column: Integers) -> Integers:
         return column if len(self.rows) == len(column) else column[self.rows]

@@ -15,7 +15,6 @@ from millstream_server.search.scan.counting.counter import FineBorders, GroupCou
 from millstream_server.search.scan.messages import ScanFilter
 
 if TYPE_CHECKING:  # The broker imports this module, and must not load numpy.
-    from millstream_server.logs.columns.cells import Mask
     from millstream_server.logs.columns.table import Integers
     from millstream_server.sealing.columns.streams.counts import StreamCount
     from millstream_server.sealing.format.manifest import UndecodableBatch
@@ -56,14 +55,13 @@ class SourceStep(NamedTuple):
     counts: GroupCounts | None = None
     #: The batches that may have matches, but are missing in the block.
     undecodable: Sequence["UndecodableBatch"] = ()
-    #: If set, no other rows of the block can match.
-    candidates: "Mask | None" = None
+    #: True if the stored fields of the block suffice for the filter and the count.
+    needs_no_lines: bool = False
 
     def rows_in(self, offsets: range, times_ms: range) -> "Integers":
         """Return the rows of the block that may match, at some offsets and in a time range."""
         assert self.block is not None
-        rows = self.block.rows_in(overlap(self.offsets, offsets), times_ms)
-        return rows if self.candidates is None else rows[self.candidates[rows]]
+        return self.block.rows_in(overlap(self.offsets, offsets), times_ms)
 
 
 class RecordSource(Protocol):

@@ -17,6 +17,8 @@ _STEP_S = 0.4
 _RESPONSE_BYTES = 1 << 20
 # With more queries, some query needs the lines anyway, and lookups in an index save nothing.
 _INDEXED_QUERIES_MAX = 16
+# Evaluating a query on a line this many times takes less time than starting the bulk parser.
+_SINGLE_EVALUATIONS_MAX = 200
 
 
 class StandingCollector(LineCollector):
@@ -41,7 +43,7 @@ class StandingCollector(LineCollector):
         # One read or one pass of the bulk parser serves the fields of all queries.
         if block.is_sealed:
             block.stored_fields(self._field_names)
-        else:
+        elif block.row_count * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
             block.extracted_fields(block.all_rows(), extractable(self._field_names))
         shared = SharedWork(block.row_count)
         end_offset = rows.offsets.item(-1) + 1

@@ -45,7 +45,22 @@ class BatchColumns:
         return RowOrigins.of(self.headers)
 
 
-class BatchBlock(RecordBlock):
+class UnsealedBlock(RecordBlock):
+    """Records that have no stored field columns."""
+
+    def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        """Return the fields that were extracted from all rows, and the labels of the headers."""
+        columns = {}
+        for name in (*names, *line_fields(names)):
+            extracted = self._memory.extracted.get(name)
+            if extracted is not None and len(extracted.rows) == self.row_count:
+                columns[name] = extracted.cells
+        table = FieldTable(self.row_count, columns)
+        labels = [name for name in label_fields(names) if name not in columns]
+        return with_labels(table, labels, self.origins.cells) if labels else table
+
+
+class BatchBlock(UnsealedBlock):
     """Decoded batches."""
 
     def __init__(self, columns: BatchColumns, memory: BlockMemory) -> None:
@@ -84,23 +99,13 @@ class BatchBlock(RecordBlock):
     def origins(self) -> RowOrigins:
         return self._columns.origins
 
-    def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
-        """Return the fields that were extracted from all rows, and the labels of the headers."""
-        columns = {}
-        for name in (*names, *line_fields(names)):
-            extracted = self._memory.extracted.get(name)
-            if extracted is not None and len(extracted.rows) == self.row_count:
-                columns[name] = extracted.cells
-        table = FieldTable(self.row_count, columns)
-        labels = [name for name in label_fields(names) if name not in columns]
-        return with_labels(table, labels, self._columns.origins.cells) if labels else table
-
 
 def _rows_of(batches: Sequence[DecodedBatch], log_append_time: bool) -> Rows:
     pieces: list[Rows] = []
     converter = BatchConverter(pieces.append, log_append_time=log_append_time)
     for batch in batches:
-        converter.add(batch)
+        # The size of a block is limited already, and joining several pieces would copy it again.
+        converter.add(batch._replace(size_bytes=0))
     converter.flush()
     if len(pieces) == 1:
         return pieces[0]

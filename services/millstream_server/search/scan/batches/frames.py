@@ -90,16 +90,23 @@ class Frames:
         """Return the positions of some batches, with their frames."""
         return range(self.ends[indexes.start - 1] if indexes.start else 0, self.ends[indexes[-1]])
 
-    def groups(self, position: int, stretch_bytes: int) -> list[range]:
-        """Divide the indexes by the stretch of the file in which each frame begins. ``position`` is
-        that of the data in the file."""
+    def marks(self, indexes: range) -> list[bytes]:
+        """Return the part of each batch's header that has its offset, its leader epoch, its append
+        time and the checksum of all further bytes."""
+        return [
+            self.data[at : at + BROKER_BYTES] for at in self.starts[indexes.start : indexes.stop]
+        ]
+
+    def groups(self, indexes: range, position: int, stretch_bytes: int) -> list[range]:
+        """Divide some indexes by the stretch of the file in which each frame begins. ``position``
+        is that of the data in the file."""
         ends = self.ends
         groups = []
-        first = 0
-        while first < len(ends):
+        first = indexes.start
+        while first < indexes.stop:
             start = ends[first - 1] if first else 0
             stretch_end = start + stretch_bytes - (position + start) % stretch_bytes
-            last = bisect_left(ends, stretch_end, hi=len(ends) - 1)
+            last = bisect_left(ends, stretch_end, first, indexes.stop - 1)
             groups.append(range(first, last + 1))
             first = last + 1
         return groups

@@ -2,34 +2,38 @@
 
 A part is the batches that begin in one *stretch* of the segment file, such as its first 2 MiB.
 Appends do not move a stretch, so successive searches of a growing segment decode only its last
-part again. A cached block serves a part only if it was decoded from the same bytes, which the
-source has just read and verified. A truncation, an erasure or a recreated topic therefore cannot
-leave a stale block.
+part again. A cached block serves a part only if its batches had the same offsets, leader epochs,
+append times and checksums, which the source has just read and verified. A truncation, an erasure or
+a recreated topic therefore cannot leave a stale block.
 
 Decoding is the larger cost of a search for a rare word. So the prefilter first looks at the bytes
-of a part that is not cached, and only the batches with a literal are decoded.
+of a part that is not cached, and only the records with a literal are copied.
 """
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-
-import numpy as np
+from typing import cast
 
 from millstream.record import BatchHeader
-from millstream_server.logs.columns.cells import Mask
 from millstream_server.sealing.format.manifest import UndecodableBatch
 from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
+from millstream_server.search.scan import selected_rows
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
+from millstream_server.search.scan.batches.few_records import (
+    CopiedRecord,
+    FewRecordsBlock,
+    records_at,
+)
 from millstream_server.search.scan.batches.frames import Frames
-from millstream_server.search.scan.batches.literal_places import records_at
 from millstream_server.search.scan.block_cache import BlockCache, BlockMemory
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.prefilter.literals import Prefilter
-from millstream_server.search.scan.record_block import within
+from millstream_server.search.scan.record_block import RecordBlock, within
 from millstream_server.search.scan.source import Selection, SourceStep
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.aborted_batches import AbortedBatches, AbortedRange
+from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
@@ -41,13 +45,17 @@ _SMALL_BATCH_BYTES = 1024
 _SLOW_BATCHES_FACTOR = 8
 # A part that decompresses to more becomes several blocks, which are not cached.
 _BLOCK_BYTES_MAX = 8 * 1024 * 1024
-# With more literals, the filter needs the bulk parser. The whole part is then decoded and cached,
-# and so are the next few parts, without a look at their bytes.
-_SPARSE_LITERALS_MAX = 128
+# With more literals, the whole part is decoded and cached, and so are the next few parts, without
+# a look at their bytes.
+_SPARSE_LITERALS_MAX = 512
 _UNSCREENED_PARTS = 3
+# The prefilter passes over its data several times, so that data should fit in the cache.
+_SCREENED_BYTES = 1024 * 1024
+# The memory for the position and the mark of one batch.
+_MARK_BYTES = 128
 
-#: For each batch with literals, their positions in it. A compressed batch has no positions.
-_Literals = dict[int, list[int]]
+#: For some batches, the positions of literals in the uncompressed payload. None is any position.
+_Literals = Mapping[int, Sequence[int] | None]
 
 
 class _DecodedBatches(BlockMemory):
@@ -60,21 +68,21 @@ class _DecodedBatches(BlockMemory):
         self.columns = columns
         self.undecodable = undecodable
         self.column_bytes = 0 if columns is None else columns.size_bytes
-        self._data = b""
         self._starts: Sequence[int] = ()
+        self._marks: Sequence[bytes] = ()
 
-    def note_frames(self, data: bytes, starts: Sequence[int]) -> None:
-        """Keep the frames of the batches, and the position of each in the segment."""
-        self._data = data
+    def note_frames(self, starts: Sequence[int], marks: Sequence[bytes]) -> None:
+        """Keep the position of each batch in the segment, and its ``Frames.marks``."""
         self._starts = starts
-        self.column_bytes += len(data)
+        self._marks = marks
+        self.column_bytes += _MARK_BYTES * len(marks)
 
-    def includes(self, position: int, data: memoryview) -> bool:
-        """True if the batches included these frames at this position of the segment."""
+    def includes(self, position: int, marks: Sequence[bytes]) -> bool:
+        """True if the batches included these, from this position of the segment on."""
         index = bisect_left(self._starts, position)
         if index == len(self._starts) or self._starts[index] != position:
             return False
-        return self._data.startswith(data, position - self._starts[0])
+        return self._marks[index : index + len(marks)] == marks
 
 
 class BatchSource:
@@ -106,7 +114,7 @@ class BatchSource:
         transactions = [(one.producer_id, one.first_offset, one.marker_offset) for one in aborted]
         self._key = segment_id, self._stretch_bytes, log_append_time, tuple(transactions)
         # The batches of each part.
-        self._parts = frames.groups(position, self._stretch_bytes)
+        self._parts = frames.groups(range(len(frames.ends)), position, self._stretch_bytes)
         self.part_count = len(self._parts)
         self._batch_bounds_ms: dict[tuple[int, bool], int] = {}
         self._last_step: SourceStep | None = None
@@ -130,7 +138,7 @@ class BatchSource:
             self._frames.verify(part)
             cached = self._cached(part)
             if cached is not None:
-                yield self._step(part, cached)
+                yield self._decoded_step(part, cached)
                 continue
             literals = None
             if unscreened_left:
@@ -138,11 +146,17 @@ class BatchSource:
             elif prefilter.sets:
                 literals = self._literals_in(part, prefilter)
                 unscreened_left = _UNSCREENED_PARTS if literals is None else 0
+            if literals is None and self._has_few_records(part):
+                literals = dict.fromkeys(part)
             batches = part if literals is None else literals
-            if any(self._newest_ms(index) >= selection.times_ms.start for index in batches):
-                yield from self._decoded(part, literals, backwards=selection.backwards)
+            if not any(self._newest_ms(index) >= selection.times_ms.start for index in batches):
+                yield self._step(part, None)
+                continue
+            records = None if literals is None else self._copied(literals)
+            if records is None:
+                yield from self._decoded(part, backwards=selection.backwards)
             else:
-                yield self._step(part, _DecodedBatches(None, ()))
+                yield self._step(part, FewRecordsBlock(records) if records else None)
 
     def bound_ms(
         self, parts: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
@@ -186,45 +200,84 @@ class BatchSource:
         """Return the batches of a part that may have matches, or None if they have many."""
         frames = self._frames
         compressed = self._compressed.intersection(part)
-        found: _Literals = {}
-        literal_count = 0
-        if len(compressed) < len(part):
-            span = frames.span(part)
-            positions = prefilter.positions_in(frames.view[span.start : span.stop])
-            if positions is None or len(positions) > _SPARSE_LITERALS_MAX:
+        found: dict[int, list[int]] = {}
+        literals_left = _SPARSE_LITERALS_MAX
+        for group in frames.groups(part, 0, _SCREENED_BYTES) if len(compressed) < len(part) else ():
+            span = frames.span(group)
+            positions = prefilter.positions_in(frames.view[span.start : span.stop], literals_left)
+            if positions is None:
                 return None
+            literals_left -= len(positions)
             for position in positions:
                 index = bisect_right(frames.ends, span.start + position)
-                found.setdefault(index, []).append(span.start + position - frames.starts[index])
+                if index not in compressed:
+                    in_payload = span.start + position - self._payload_position(index)
+                    found.setdefault(index, []).append(in_payload)
+        literals: dict[int, Sequence[int] | None] = dict(found)
         for index in compressed:
             header = self._header(index)
             try:
                 positions = prefilter.positions_in(uncompressed(frames.batch(index), header))
             except ValueError:  # Decoding will meet the same error, and report it.
                 return None
-            literal_count += header.record_count if positions is None else len(positions)
-            if literal_count > _SPARSE_LITERALS_MAX:
+            literals_left -= header.record_count if positions is None else len(positions)
+            if literals_left < 0:
                 return None
             if positions != []:
-                found[index] = []
-        return found
+                literals[index] = positions
+        return literals
 
-    def _decoded(
-        self, part: range, literals: _Literals | None, *, backwards: bool
-    ) -> Iterator[SourceStep]:
-        """Decode the batches of a part that have literals. If these are all, cache the result."""
-        batches = part if literals is None else sorted(literals)
+    def _payload_position(self, index: int) -> int:
+        """Return the position at which the records of an uncompressed batch begin."""
+        header = self._header(index)
+        position = self._frames.starts[index] + header.payload_start
+        return position + RECORDS_AT if header.is_kafka else position
+
+    def _uncopied(self, index: int) -> bytes:
+        """Return a batch for its decoder. Protobuf's parser also takes a view."""
+        frames = self._frames
+        header = self._header(index)
+        if header.codec or header.is_kafka:
+            return frames.batch(index)
+        return cast(bytes, frames.view[frames.starts[index] : frames.ends[index]])
+
+    def _has_few_records(self, part: range) -> bool:
+        return len(self._offsets_of(part)) <= selected_rows.HANDFUL
+
+    def _copied(self, literals: _Literals) -> list[CopiedRecord] | None:
+        """Return the records with literals. Returns None if they are large, or if a batch is
+        invalid, which decoding will report."""
+        records: list[CopiedRecord] = []
+        size_bytes = 0
+        for index, positions in sorted(literals.items()):
+            header = self._header(index)
+            if not self._has_lines(header):
+                continue
+            by_append = has_append_time(header, self._log_append_time)
+            try:
+                payload = uncompressed(self._uncopied(index), header)
+                records += records_at(payload, header, positions, by_append=by_append)
+            except ValueError:
+                return None
+            size_bytes += len(payload)
+            if size_bytes > _BLOCK_BYTES_MAX:
+                return None
+        return records
+
+    def _decoded(self, part: range, *, backwards: bool) -> Iterator[SourceStep]:
+        """Decode the batches of a part. If they fit into one block, cache it."""
         rest = part
         decoded: dict[int, DecodedBatch] = {}
         undecodable: list[UndecodableBatch] = []
         size_bytes = 0
-        for index in batches[:: -1 if backwards else 1]:
+        for index in part[:: -1 if backwards else 1]:
             if size_bytes >= _BLOCK_BYTES_MAX:
                 border = index + 1 if backwards else index
                 lower = range(rest.start, border)
                 upper = range(border, rest.stop)
                 rest = lower if backwards else upper
-                yield self._step(upper if backwards else lower, self._joined(decoded, undecodable))
+                passed = upper if backwards else lower
+                yield self._decoded_step(passed, self._joined(decoded, undecodable))
                 decoded = {}
                 undecodable = []
                 size_bytes = 0
@@ -232,36 +285,20 @@ class BatchSource:
             if not self._has_lines(header):
                 continue
             try:
-                decoded[index] = decode_batch(self._frames.batch(index), header)
+                decoded[index] = decode_batch(self._uncopied(index), header)
                 size_bytes += decoded[index].size_bytes
             except ValueError as error:
                 offsets = header.base_offset, header.next_offset
                 undecodable.append(UndecodableBatch(*offsets, self._newest_ms(index), str(error)))
         joined = self._joined(decoded, undecodable)
-        candidates = None if literals is None else self._candidates(decoded, literals)
         decoded.clear()
-        if rest == part and len(batches) == len(part):
+        if rest == part:
             self._keep(part, joined)
-        yield self._step(rest, joined)._replace(candidates=candidates)
-
-    def _candidates(self, decoded: Mapping[int, DecodedBatch], literals: _Literals) -> Mask:
-        """Return the rows of some decoded batches that may have a literal."""
-        frames = self._frames
-        rows: list[int] = []
-        row_count = 0
-        for index, batch in sorted(decoded.items()):
-            data = frames.view[frames.starts[index] : frames.ends[index]]
-            rows += map(row_count.__add__, records_at(batch, data, literals[index]))
-            row_count += batch.header.record_count
-        is_candidate = np.zeros(row_count, bool)
-        is_candidate[rows] = True
-        return is_candidate
+        yield self._decoded_step(rest, joined)
 
     def _keep(self, part: range, decoded: _DecodedBatches) -> None:
-        span = self._frames.span(part)
-        starts = [span.start, *self._frames.ends[part.start : part.stop - 1]]
-        data = self._frames.data[span.start : span.stop]
-        decoded.note_frames(data, [self._position + start for start in starts])
+        starts = [self._frames.span(part).start, *self._frames.ends[part.start : part.stop - 1]]
+        decoded.note_frames([self._position + start for start in starts], self._frames.marks(part))
         self._cache.put(self._keys_of(part)[0], decoded)
 
     def _joined(
@@ -271,23 +308,22 @@ class BatchSource:
         columns = BatchColumns(batches, log_append_time=self._log_append_time) if batches else None
         return _DecodedBatches(columns, undecodable)
 
-    def _step(self, batches: range, decoded: _DecodedBatches) -> SourceStep:
-        self._last_step = SourceStep(
-            self._offsets_of(batches),
-            len(self._frames.span(batches)),
-            None if decoded.columns is None else BatchBlock(decoded.columns, decoded),
-            undecodable=decoded.undecodable,
-        )
+    def _decoded_step(self, batches: range, decoded: _DecodedBatches) -> SourceStep:
+        block = None if decoded.columns is None else BatchBlock(decoded.columns, decoded)
+        return self._step(batches, block)._replace(undecodable=decoded.undecodable)
+
+    def _step(self, batches: range, block: RecordBlock | None) -> SourceStep:
+        size_bytes = len(self._frames.span(batches))
+        self._last_step = SourceStep(self._offsets_of(batches), size_bytes, block)
         return self._last_step
 
     def _cached(self, part: range) -> _DecodedBatches | None:
-        span = self._frames.span(part)
-        data = self._frames.view[span.start : span.stop]
+        position = self._position + self._frames.span(part).start
         for key in self._keys_of(part):
             memory = self._cache.get(key)
-            if isinstance(memory, _DecodedBatches) and memory.includes(
-                self._position + span.start, data
-            ):
+            if not isinstance(memory, _DecodedBatches):
+                continue
+            if memory.includes(position, self._frames.marks(part)):
                 return memory
         return None
 

@@ -17,13 +17,14 @@ from millstream_server.logs.columns.cells import Mask, MatchVerdict
 from millstream_server.logs.columns.parsing.parsed_lines import has_cells
 from millstream_server.logs.columns.text_column import TextColumn, accepted_texts
 from millstream_server.logs.columns.text_tests import CellTest, TextTest
-from millstream_server.logs.line.fields import ZERO_IDS, ParsedLine
+from millstream_server.logs.line.fields import ZERO_IDS, LineField, ParsedLine
 from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.search.language.groups import InGroup
 from millstream_server.search.language.pasted_json import HasMember
 from millstream_server.search.language.terms import ComparesLevel, Exists, MatchesPattern, ValueTerm
 from millstream_server.search.scan.filtering.field_texts import LineMessages, verdict_on_texts
 from millstream_server.search.scan.filtering.line_block import LineBlock
+from millstream_server.search.scan.filtering.nested_names import has_spelled_path, may_have_path
 
 Condition = ValueTerm | Exists | ComparesLevel | InGroup
 
@@ -117,6 +118,9 @@ def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
     known = block.undecided()
     if isinstance(term, MatchesPattern):
         known = known._replace(possible=_may_match_pattern(term, block))
+    needs_field = isinstance(term, ValueTerm | Exists) and not isinstance(term, HasMember)
+    if needs_field and has_spelled_path(term.field):
+        known = block.refined(known, partial(_by_path, term.field))
     for literals in islice(term.required(), _LITERAL_SETS_MAX):
         texts = [literal for literal in literals if isinstance(literal, str)]
         if len(texts) == len(literals) and all(texts):
@@ -124,6 +128,10 @@ def _by_spelling(term: Condition, block: LineBlock) -> MatchVerdict:
     if term.field.name == MESSAGE:
         known = block.refined(known, partial(_by_whole_text, term))
     return known
+
+
+def _by_path(field: LineField, block: LineBlock) -> MatchVerdict:
+    return block.undecided()._replace(possible=may_have_path(field, block.spelled))
 
 
 def _by_literals(literals: list[str], block: LineBlock) -> MatchVerdict:

@@ -11,6 +11,7 @@ same however often a line is wrapped in JSON. For ``/api/orders``, it searches f
 """
 
 import re
+import sys
 from collections.abc import Sequence
 from functools import cache, cached_property
 from itertools import islice
@@ -30,6 +31,7 @@ from millstream_server.search.scan.prefilter.escapes import (
     spellings_of,
 )
 from millstream_server.search.scan.prefilter.excerpts import MARGIN_BYTES
+from millstream_server.search.scan.prefilter.format_patterns import FormatPattern
 from millstream_server.search.scan.prefilter.level_numbers import LevelNumberLiterals
 from millstream_server.search.scan.prefilter.raw_bytes import Data, lower, occurrences, zero_digits
 
@@ -68,12 +70,13 @@ class Prefilter:
         self.sets = [LiteralSet(literals) for literals in islice(usable, _SETS_MAX)]
         self._calls = 0
 
-    def positions_in(self, data: Data) -> list[int] | None:
+    def positions_in(self, data: Data, count_max: int = sys.maxsize) -> list[int] | None:
         """Return the ascending positions of the literals of one set. A record that covers none of
-        them cannot match. None means that any record can."""
+        them cannot match. None means that they are dense or more than ``count_max``, so that any
+        record can."""
         if not self.sets:
             return None
-        count_max = LiteralSet.sparse_max(len(data))
+        count_max = min(count_max, LiteralSet.sparse_max(len(data)))
         tries_all = self._calls % _CALLS_PER_CHOICE == 0
         tried = self.sets[:] if tries_all else self.sets[:1]
         self._calls += 1
@@ -94,10 +97,10 @@ class Prefilter:
 
 
 class _CompiledFormat(NamedTuple):
-    """A ``FormatLiteral`` with its pattern compiled."""
+    """A ``FormatLiteral`` whose pattern is ready for use."""
 
     text: bytes
-    pattern: re.Pattern[bytes] | None
+    pattern: FormatPattern | None
 
 
 class LiteralSet:
@@ -107,7 +110,7 @@ class LiteralSet:
         texts = [each for each in alternatives if isinstance(each, str)]
         self._literals = _without_longer({each for text in texts for each in _literals_for(text)})
         self._formats = [
-            _CompiledFormat(each.text, re.compile(each.pattern) if each.pattern else None)
+            _CompiledFormat(each.text, _format_pattern(each.pattern) if each.pattern else None)
             for each in dict.fromkeys(alternatives)
             if isinstance(each, FormatLiteral)
             and (b"0" in each.text or each.text not in self._literals)
@@ -217,11 +220,7 @@ class LiteralSet:
             return positions
         lowered = lower(data)
         for pattern in patterns:
-            # Matches may overlap, since one can begin in the record before another.
-            start = 0
-            while len(positions) <= count_max and (match := pattern.search(lowered, start)):
-                positions.append(match.start())
-                start = match.start() + 1
+            positions += pattern.positions_in(lowered, count_max - len(positions))
         # Any escape may hide a match of a pattern.
         return positions + _all_escapes().positions_in(data, lowered, escape_excerpts(data))
 
@@ -235,6 +234,9 @@ def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int
             return None
         positions += found
     return positions
+
+
+_format_pattern = cache(FormatPattern)
 
 
 @cache

@@ -9,6 +9,7 @@ from itertools import groupby
 
 import numpy as np
 
+from millstream_server.logs.columns.origins import line_fields
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.counting.counter import GroupCounts
@@ -135,6 +136,9 @@ class SealedRecordSource:
     def _block(self, numbers: list[int]) -> SealedBlock:
         if self._current is None or self._current.numbers != numbers:
             self._current = SealedBlock(self._segment, numbers, self._topic, self._cache)
+            # A search of a short time range is usually followed by others of the same range.
+            if len(numbers) == 1 and not self._is_whole(numbers[0]):
+                self._current.keep()
         return self._current
 
     def _step(
@@ -149,7 +153,7 @@ class SealedRecordSource:
     def _counted(self, numbers: list[int], selection: Selection) -> Iterator[SourceStep]:
         """Count row groups by their summaries. Join the others while their columns suffice."""
         # If some row groups have lines that must be parsed, the next ones probably do too.
-        columns_suffice = True
+        columns_suffice = self._has_all_columns(selection)
         for run, counts in SummaryCounter(self._segment, selection).runs(numbers):
             if counts is not None:
                 yield self._step(run, counts=counts)
@@ -160,12 +164,19 @@ class SealedRecordSource:
                     block = self._block(sorted(joined))
                     columns_suffice = self._read_counted_fields(block, selection)
                 if columns_suffice:
-                    yield self._step(joined, block)
+                    yield self._step(joined, block)._replace(needs_no_lines=True)
                     continue
                 for number in joined:
                     block = self._block([number])
-                    self._read_counted_fields(block, selection)
-                    yield self._step([number], block)
+                    needs_no_lines = self._read_counted_fields(block, selection)
+                    yield self._step([number], block)._replace(needs_no_lines=needs_no_lines)
+
+    def _has_all_columns(self, selection: Selection) -> bool:
+        """True if the file has a column for each field of a filter and its count."""
+        assert selection.counting is not None
+        filtered = fields_named_by(compiled(selection.filter).term)
+        names = set(line_fields([*filtered, *counted_fields(selection.counting).names]))
+        return len(self._segment.columns_for(names)) == len(names)
 
     def _read_counted_fields(self, block: SealedBlock, selection: Selection) -> bool:
         """Read the fields of a filter and its count at once. Returns True if they decide and group

@@ -1,0 +1,37 @@
+r"""Finds the lines that may have a field with a dotted name, without parsing them.
+
+Wide JSON events use the same keys in many objects, so the prefilter's ``count`` says little about
+``cart.count``. A line has that field only if it spells ``cart.count``, or if ``"count"`` is a key
+in the value of ``"cart"``. A pattern follows that value, and rules out the first of these lines::
+
+    {"cart":{"total":3},"page":{"count":1}}
+    {"cart":{"total":3,"count":1}}
+    {"cart":{"items":[{"id":7}]}}              The pattern does not follow deeper objects.
+
+Only without a backslash does every quote begin or end a string, so other lines stay open.
+"""
+
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.text_tests import escaped
+from millstream_server.logs.line.fields import LineField
+from millstream_server.logs.line.formats.table import JSON_FORMATS
+from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
+
+# A format puts objects under these names, which the line does not spell.
+_LIFTED_KEYS = {name.rpartition(".")[2] for row in JSON_FORMATS for name in row.lifted}
+
+
+def has_spelled_path(field: LineField) -> bool:
+    """True if ``may_have_path`` applies to a field."""
+    *parents, _ = field.name.split(".")
+    if not parents or len(field.names) > 1 or field.is_in_formats:
+        return False
+    return parents[-1] not in _LIFTED_KEYS and field.name.isascii()
+
+
+def may_have_path(field: LineField, spelled: SpelledTexts) -> Mask:
+    """Return the lines whose value may have the field."""
+    parent, key = map(escaped, field.name.split(".")[-2:])
+    in_object = rf'\{{(?:[^"{{}}]|"[^"]*")*(?:\{{|"{key}")'
+    pattern = rf'\\|{parent}(?:\.{key}|"\s*:\s*(?:\[|{in_object}))'
+    return spelled.visible.matching(pattern) | spelled.may_hide_anything

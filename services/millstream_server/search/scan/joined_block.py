@@ -1,0 +1,109 @@
+"""A few rows from each of several blocks, as one block. No I/O.
+
+The bulk filter and the bulk parser have a fixed cost of several milliseconds. If the prefilter
+leaves 40 rows in each of six row groups, they therefore receive one block of 240 rows. It copies a
+column from its *parts* on first use, so a part reads no column that it would not have read alone.
+"""
+
+from bisect import bisect_right
+from collections.abc import Collection, Sequence
+from functools import cached_property
+from itertools import accumulate, chain
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.buffers import Strings, strings_of, taken
+from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.header_sets import HeaderSets
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.search.language.terms import Term
+from millstream_server.search.scan.block_cache import BlockMemory
+from millstream_server.search.scan.record_block import RecordBlock
+from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.storage.batches.kafka_records import Fields
+
+
+class JoinedBlock(RecordBlock):
+    """The selected rows of some blocks of one source."""
+
+    def __init__(self, parts: Sequence[SelectedRows]) -> None:
+        """The parts must have rows, and be in the order of their offsets."""
+        super().__init__(sum(map(len, parts)), BlockMemory())
+        self._parts = parts
+        # The number of the first row of each part.
+        self._starts = [0, *accumulate(map(len, parts[:-1]))]
+        self.is_sealed = parts[0].block.is_sealed
+
+    @cached_property
+    def offsets(self) -> Integers:
+        return np.concatenate([part.offsets for part in self._parts])
+
+    @cached_property
+    def sort_ms(self) -> Integers:
+        return np.concatenate([part.sort_ms for part in self._parts])
+
+    @cached_property
+    def times_ms(self) -> Integers:
+        return np.concatenate([part.times_ms for part in self._parts])
+
+    @cached_property
+    def epochs(self) -> Integers:
+        return np.concatenate([part.epochs for part in self._parts])
+
+    @cached_property
+    def keys(self) -> Strings | None:
+        if all(part.block.keys is None for part in self._parts):
+            return None
+        return strings_of(pa.concat_arrays([part.keys for part in self._parts]))
+
+    @cached_property
+    def values(self) -> pa.Array:
+        return pa.concat_arrays([taken(part.block.values, part.rows) for part in self._parts])
+
+    @cached_property
+    def headers(self) -> HeaderSets:
+        return HeaderSets.concatenated([part.headers for part in self._parts])
+
+    def stored_fields(self, names: Collection[str], as_numbers: Collection[str] = ()) -> FieldTable:
+        tables = [part.stored_table(names, as_numbers) for part in self._parts]
+        columns = {}
+        numbers = {}
+        for name in names:
+            if any(name in table.columns for table in tables):
+                cells = (table.cells(name).at(np.arange(table.row_count)) for table in tables)
+                columns[name] = Cells.of(list(chain.from_iterable(cells)))
+            if any(name in table.numbers for table in tables):
+                numbers[name] = np.concatenate(
+                    [table.numbers.get(name, np.full(table.row_count, np.nan)) for table in tables]
+                )
+        return FieldTable(self.row_count, columns, numbers)
+
+    def stored_nanos(self) -> Integers | None:
+        if any(part.block.stored_nanos() is None for part in self._parts):
+            return None
+        return np.concatenate([part.record_nanos for part in self._parts])
+
+    def may_have_escapes(self) -> bool:
+        return any(part.block.may_have_escapes() for part in self._parts)
+
+    def record(self, row: int) -> Fields:
+        number = bisect_right(self._starts, row) - 1
+        return self._parts[number].record(row - self._starts[number])
+
+    def keep(self) -> None:
+        for part in self._parts:
+            part.block.keep()
+
+    def share_verdict(self, term: Term) -> None:
+        certain, possible = self.verdict(term)
+        for part, start in zip(self._parts, self._starts, strict=True):
+            own = part.block.verdict(term)
+            own.certain[part.rows] = certain[start : start + len(part)]
+            own.possible[part.rows] = possible[start : start + len(part)]
+
+    def _first_verdict(self, term: Term) -> MatchVerdict:
+        return MatchVerdict(
+            np.concatenate([part.block.verdict(term).certain[part.rows] for part in self._parts]),
+            np.concatenate([part.block.verdict(term).possible[part.rows] for part in self._parts]),
+        )
