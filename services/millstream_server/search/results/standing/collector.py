@@ -4,6 +4,7 @@ import time
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1.standing_scan_pb2 import StandingResults
+from millstream_server.logs.line.layers import compiled_formats
 from millstream_server.sealing.format.cached import NotCachedError
 from millstream_server.search.language.terms import Term
 from millstream_server.search.results.standing.query_count import QueryCount, SharedWork
@@ -45,6 +46,8 @@ class StandingCollector(LineCollector):
             block.stored_fields(self._field_names)
         elif block.row_count * len(self._counts) > _SINGLE_EVALUATIONS_MAX:
             block.extracted_fields(block.all_rows(), extractable(self._field_names))
+        else:  # Compiling the formats must not make the first query seem slow.
+            compiled_formats(only_wrappers=False)
         shared = SharedWork(block.row_count)
         end_offset = rows.offsets.item(-1) + 1
         size_bytes = self._results.ByteSize()

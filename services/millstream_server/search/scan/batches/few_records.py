@@ -8,7 +8,6 @@ their 100th byte is in the third record, and the other two are never copied.
 """
 
 from bisect import bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
@@ -17,14 +16,13 @@ import numpy as np
 import pyarrow as pa
 
 from millstream.record import BatchHeader
-from millstream.record.batch import CODEC_MASK
 from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.logs.columns.buffers import Strings, binary_array, strings_of
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.table import Integers
-from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
-from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings, decode_batch
+from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
 from millstream_server.search.scan.batches.block import UnsealedBlock
+from millstream_server.search.scan.batches.payload_layout import decode_columns, places_in
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.kafka_records import Fields
@@ -92,7 +90,7 @@ class FewRecordsBlock(UnsealedBlock):
 
 
 def records_at(
-    payload: bytes, header: BatchHeader, positions: Sequence[int] | None, *, by_append: bool
+    payload: memoryview, header: BatchHeader, positions: Sequence[int] | None, *, by_append: bool
 ) -> list[CopiedRecord]:
     """Return the records that may cover some positions in the uncompressed payload of a batch, or
     all records for None. ``by_append`` says that the append time is their timestamp. Raises
@@ -111,25 +109,25 @@ def records_at(
 
 
 def _from_kafka(
-    payload: bytes, header: BatchHeader, positions: Sequence[int] | None
+    payload: memoryview, header: BatchHeader, positions: Sequence[int] | None
 ) -> Iterable[Fields]:
     indexes: Sequence[int] = range(header.record_count)
+    data = bytes(payload)
     if positions is not None:
-        ends, _ = kafka_records.ends_and_times(payload, header.record_count)
+        ends, _ = kafka_records.ends_and_times(data, header.record_count)
         indexes = sorted(_covering(ends, range(len(payload)), positions))
         starts = [0, *ends]
-        payload = b"".join([payload[starts[index] : ends[index]] for index in indexes])
-    keys, values, deltas_ms, headers, _ = kafka_records.decode(payload, len(indexes), "replace")
+        data = b"".join([data[starts[index] : ends[index]] for index in indexes])
+    keys, values, deltas_ms, headers, _ = kafka_records.decode(data, len(indexes), "replace")
     deltas_ms = deltas_ms or [0] * len(indexes)
     headers = headers or [()] * len(indexes)
     return zip(deltas_ms, indexes, keys or (), values or (), headers, strict=True)
 
 
 def _from_columns(
-    payload: bytes, header: BatchHeader, positions: Sequence[int] | None
+    payload: memoryview, header: BatchHeader, positions: Sequence[int] | None
 ) -> Iterable[Fields]:
-    plain = header._replace(attributes=header.attributes & ~CODEC_MASK, payload_start=0)
-    batch = decode_batch(payload, plain)
+    batch = decode_columns(payload, header)
     indexes = None if positions is None else _records_covering(payload, batch, positions)
     deltas_ms = memoryview(batch.time_deltas).cast("q")
     offset_deltas = _numbers(batch.offset_deltas)
@@ -165,18 +163,17 @@ class _PackedItems:
         if not self._ends or index in self._nulls:
             return None
         span = _span(self._ends, index)
-        return self._data[span.start : span.stop]
+        return bytes(self._data[span.start : span.stop])
 
 
 def _records_covering(
-    payload: bytes, batch: DecodedBatch, positions: Sequence[int]
+    payload: memoryview, batch: DecodedBatch, positions: Sequence[int]
 ) -> list[int] | None:
     """Return the indexes of the records whose keys, values or headers cover some positions.
     Returns None if the payload repeats a field, which Protobuf allows but no SDK does."""
-    view = memoryview(payload)
     try:
-        columns = _places_in(view, range(len(view)))
-        header_columns = _places_in(view, columns[Records.HEADERS_FIELD_NUMBER])
+        columns = places_in(payload, range(len(payload)))
+        header_columns = places_in(payload, columns[Records.HEADERS_FIELD_NUMBER])
     except ValueError:
         return None
 
@@ -189,18 +186,6 @@ def _records_covering(
     items |= covering(batch.header_values, header_columns[HeaderColumns.VALUES_FIELD_NUMBER])
     header_ends = _numbers(batch.header_ends)
     return sorted(indexes.union(bisect_right(header_ends, item) for item in items))
-
-
-def _places_in(payload: memoryview, message: range) -> dict[int, range]:
-    """Return the positions of each field of a message by its number. Those of an absent field are
-    empty. Raises ValueError unless the message has distinct fields of variable length."""
-    places: dict[int, range] = defaultdict(lambda: range(0))
-    for tag, begin, end in fields(payload, message.start, message.stop):
-        number = tag >> 3
-        if number in places or tag != delimited_tag(number):
-            raise ValueError("the payload has an unusual layout")
-        places[number] = range(begin, end)
-    return places
 
 
 def _covering(ends: Sequence[int], place: range, positions: Sequence[int]) -> set[int]:

@@ -13,7 +13,6 @@ of a part that is not cached, and only the records with a literal are copied.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import cast
 
 from millstream.record import BatchHeader
 from millstream_server.sealing.format.manifest import UndecodableBatch
@@ -26,6 +25,7 @@ from millstream_server.search.scan.batches.few_records import (
     records_at,
 )
 from millstream_server.search.scan.batches.frames import Frames
+from millstream_server.search.scan.batches.payload_layout import decode_columns
 from millstream_server.search.scan.block_cache import BlockCache, BlockMemory
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.prefilter.literals import Prefilter
@@ -233,13 +233,20 @@ class BatchSource:
         position = self._frames.starts[index] + header.payload_start
         return position + RECORDS_AT if header.is_kafka else position
 
-    def _uncopied(self, index: int) -> bytes:
-        """Return a batch for its decoder. Protobuf's parser also takes a view."""
+    def _payload(self, index: int) -> memoryview:
+        """Return the uncompressed payload of a batch. Raises ValueError."""
         frames = self._frames
         header = self._header(index)
         if header.codec or header.is_kafka:
-            return frames.batch(index)
-        return cast(bytes, frames.view[frames.starts[index] : frames.ends[index]])
+            return memoryview(uncompressed(frames.batch(index), header))
+        return frames.view[self._payload_position(index) : frames.ends[index]]
+
+    def _decode(self, index: int) -> DecodedBatch:
+        """Raises ValueError."""
+        header = self._header(index)
+        if header.is_kafka:
+            return decode_batch(self._frames.batch(index), header)
+        return decode_columns(self._payload(index), header)
 
     def _has_few_records(self, part: range) -> bool:
         return len(self._offsets_of(part)) <= selected_rows.HANDFUL
@@ -255,7 +262,7 @@ class BatchSource:
                 continue
             by_append = has_append_time(header, self._log_append_time)
             try:
-                payload = uncompressed(self._uncopied(index), header)
+                payload = self._payload(index)
                 records += records_at(payload, header, positions, by_append=by_append)
             except ValueError:
                 return None
@@ -285,7 +292,7 @@ class BatchSource:
             if not self._has_lines(header):
                 continue
             try:
-                decoded[index] = decode_batch(self._uncopied(index), header)
+                decoded[index] = self._decode(index)
                 size_bytes += decoded[index].size_bytes
             except ValueError as error:
                 offsets = header.base_offset, header.next_offset

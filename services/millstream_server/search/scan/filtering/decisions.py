@@ -21,7 +21,12 @@ from millstream_server.search.scan.filtering.conditions import (
     condition_by_bytes,
     condition_by_parsing,
 )
-from millstream_server.search.scan.filtering.line_block import LineBlock, is_most, with_rows
+from millstream_server.search.scan.filtering.line_block import (
+    LineBlock,
+    LineCopier,
+    is_most,
+    with_rows,
+)
 from millstream_server.search.scan.filtering.words import words_by_bytes, words_by_parsing
 
 
@@ -32,18 +37,23 @@ def decide_lines(
     topic: str,
     read_keys: Callable[[], pa.Array],
     stored: FieldTable | None = None,
+    copy_lines: LineCopier | None = None,
 ) -> MatchVerdict:
     """Return the results of ``term.matches``, except for a few lines that are left to the parser.
 
     ``read_keys`` returns the keys of the records as a binary array, which may have nulls. It is
     called only for a condition on ``key``. ``stored`` has the cells that need no parsing.
+    ``copy_lines`` supplies the lines that must be parsed, so that the caller can use them again.
     """
     block = LineBlock(lines, topic, read_keys, stored or FieldTable(len(lines), {}))
     evaluation = _Evaluation(block.stored)
     # A longer line may be nested too deeply, which a scan reports when it parses the line.
     is_wanted = lines.raw.sizes <= DEPTH_MAX
     verdict = evaluation.verdict(term, np.zeros(len(lines), bool))
-    passes = [_Pass(block, _by_bytes, 1), _Pass(block, _by_parsing, block.parsed_lines_min)]
+    passes = [
+        _Pass(block, _by_bytes, 1),
+        _Pass(block, _by_parsing, block.parsed_lines_min, copy_lines),
+    ]
     for current in passes:
         is_open = is_wanted & verdict.possible & ~verdict.certain
         if is_open.any():
@@ -55,11 +65,16 @@ class _Pass:
     """Evaluates terms on copies of their open lines. Terms share a copy that suits them."""
 
     def __init__(
-        self, block: LineBlock, decide: Callable[[Term, LineBlock], MatchVerdict], lines_min: int
+        self,
+        block: LineBlock,
+        decide: Callable[[Term, LineBlock], MatchVerdict],
+        lines_min: int,
+        copy_lines: LineCopier | None = None,
     ) -> None:
         self._block = block
         self._decide = decide
         self._lines_min = lines_min
+        self._copy_lines = copy_lines
         self._copies: list[tuple[Integers, LineBlock]] = []
 
     def refined(self, term: Term, known: MatchVerdict, rows: Integers) -> MatchVerdict:
@@ -81,7 +96,7 @@ class _Pass:
         copied_count = sum(len(own_rows) for own_rows, _ in self._copies)
         if is_most(len(rows), len(self._block)) or copied_count > len(self._block):
             return rows, self._block
-        copy = self._block.take(rows)
+        copy = self._block.take(rows, self._copy_lines)
         self._copies.append((rows, copy))
         return np.arange(len(rows)), copy
 

@@ -17,6 +17,9 @@ from millstream_server.logs.columns.text_column import TextColumn
 from millstream_server.logs.line.streams import DERIVED_FROM
 from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
+#: Returns the lines at some ascending rows.
+LineCopier = Callable[[Integers], ParsedLines]
+
 
 class HeaderValues:
     """The headers of some lines. Each distinct set contributes its *items* only once."""
@@ -66,9 +69,9 @@ class LineBlock:
     def __len__(self) -> int:
         return len(self.lines)
 
-    def take(self, rows: Integers) -> "LineBlock":
-        """Return a copy of some lines, of which none has been parsed."""
-        lines = ParsedLines(self.lines.raw.take(rows))
+    def take(self, rows: Integers, copy_lines: LineCopier | None = None) -> "LineBlock":
+        """Return a copy of some lines. By default, none of them has been parsed."""
+        lines = ParsedLines(self.lines.raw.take(rows)) if copy_lines is None else copy_lines(rows)
         columns = {
             name: cells._replace(codes=cells.codes[rows])
             for name, cells in self.stored.columns.items()

@@ -65,7 +65,8 @@ def merged_tallies(result):
             "count": sum(tally.count for tally in tallies),
             "first_ms": min(tally.first_ms for tally in tallies),
             "newest": sorted(newest)[-SAMPLES_MAX:],
-            "partials": {tally.partial for tally in tallies},
+            # The order of the values within a partial depends on the order of the counting.
+            "partials": [msgpack.decode(tally.partial) for tally in tallies if tally.partial],
         }
     return merged, result.loss, result.stop_offset, list(result.warnings)
 

@@ -12,7 +12,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.columns.parsing import parsed_lines
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.search.results.counts import collector as count_collector
-from millstream_server.search.scan.batches import few_records
+from millstream_server.search.scan.batches import payload_layout
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.source import BatchSource
 from millstream_server.search.scan.block_cache import BlockCache
@@ -64,7 +64,7 @@ def work(monkeypatch):
         return layer_chains(lines)
 
     monkeypatch.setattr(batch_source, "decode_batch", decode)
-    monkeypatch.setattr(few_records, "decode_batch", decode)
+    monkeypatch.setattr(payload_layout, "decode_batch", decode)
     monkeypatch.setattr(parsed_lines, "LayerChains", parse)
     monkeypatch.setattr(batch_source, "_STRETCH_BYTES", 4 * len(framed(batch_at(0))))
     return counted

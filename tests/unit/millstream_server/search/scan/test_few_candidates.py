@@ -1,5 +1,6 @@
 """The shortcuts for a few candidates among many lines change no result, and save work."""
 
+from itertools import product
 from random import Random
 
 import numpy as np
@@ -14,6 +15,7 @@ from millstream_server.sealing.rows.decoding import decode_batch
 from millstream_server.search.language.parser import parse_query
 from millstream_server.search.language.requirements import FormatLiteral
 from millstream_server.search.scan import screened_steps, selected_rows
+from millstream_server.search.scan.batches import payload_layout
 from millstream_server.search.scan.batches import source as batch_source
 from millstream_server.search.scan.batches.block import BatchBlock, BatchColumns
 from millstream_server.search.scan.batches.few_records import FewRecordsBlock, records_at
@@ -33,6 +35,17 @@ from tests.log_formats import WRAPPERS
 from tests.suites import cases
 
 
+@pytest.fixture
+def parsed(monkeypatch):
+    """The number of lines in each call of the bulk parser."""
+    sizes = []
+    layer_chains = parsed_lines.LayerChains
+    monkeypatch.setattr(
+        parsed_lines, "LayerChains", lambda raw: sizes.append(len(raw)) or layer_chains(raw)
+    )
+    return sizes
+
+
 def batches_of(records, size):
     return [stored_batch(records[at : at + size]) for at in range(0, len(records), size)]
 
@@ -45,7 +58,7 @@ def rows_of(block):
 
 @pytest.mark.parametrize("by_append", [False, True])
 @pytest.mark.parametrize("kind", ["columnar", "compacted", "kafka"])
-def test_copied_records_equal_the_rows_of_their_batch(kind, by_append):
+def test_copied_records_equal_the_rows_of_their_batch(kind, by_append, monkeypatch):
     random = Random(kind)
     records = random_records(random, range(7, 87, 2 if kind == "compacted" else 1))
     marks = [b"mark%03d" % number for number in range(4)]
@@ -58,16 +71,42 @@ def test_copied_records_equal_the_rows_of_their_batch(kind, by_append):
     batch = stored_kafka_batch(records) if kind == "kafka" else stored_batch(records, span=span)
     header = parse_header(batch)._replace(max_timestamp_ms=NOW_MS + 20)
     payload = uncompressed(batch, header)
+    monkeypatch.setattr(payload_layout, "_LOCATED_BYTES_MIN", 0)
     columns = BatchColumns([decode_batch(batch, header)], log_append_time=by_append)
     expected = rows_of(BatchBlock(columns, BlockMemory()))
 
     def copied(positions):
-        return rows_of(FewRecordsBlock(records_at(payload, header, positions, by_append=by_append)))
+        return rows_of(
+            FewRecordsBlock(records_at(memoryview(payload), header, positions, by_append=by_append))
+        )
 
     assert copied(None) == expected
     for index, mark in enumerate(marks):
         start = payload.index(mark)
         assert copied([start]) == copied([start + len(mark) - 1]) == [expected[9 * index]]
+
+
+def test_a_payload_without_its_values_is_decoded_or_rejected_like_a_whole_one(monkeypatch):
+    monkeypatch.setattr(payload_layout, "_LOCATED_BYTES_MIN", 0)
+    records = [(at, NOW_MS + at, b"k", b"v" * (at % 3), [("h", b"1")]) for at in range(5)]
+    batch = stored_batch(records)
+    header = parse_header(batch)
+    payload = batch[header.payload_start :]
+
+    def outcome(decode, *arguments):
+        try:
+            decoded = decode(*arguments, header)
+        except ValueError:
+            return None
+        return decoded._replace(header=None, placeholder=None, size_bytes=0)
+
+    assert isinstance(
+        outcome(payload_layout.decode_columns, memoryview(payload)).values.data, memoryview
+    )
+    for at, byte in product(range(len(payload)), (0, 1, 0x22, 0x2A, 0x32, 0xFF)):
+        changed = payload[:at] + bytes([byte]) + payload[at + 1 :]
+        expected = outcome(decode_batch, batch[: header.payload_start] + changed)
+        assert outcome(payload_layout.decode_columns, memoryview(changed)) == expected, (at, byte)
 
 
 @pytest.mark.slow
@@ -100,17 +139,21 @@ async def test_joined_blocks_give_the_results_of_the_line_parser(seed, tmp_path,
             assert (await log.search(query, count=count)).counts == counts, query
 
 
-async def test_the_candidates_of_several_row_groups_are_parsed_together(tmp_path, monkeypatch):
+async def test_the_candidates_of_several_row_groups_are_parsed_together(tmp_path, parsed):
     values = [b"retry attempt=%d" % n if n % 20 == 0 else b"paid " * 40 for n in range(1200)]
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     log = SealedLog(tmp_path, batches_of(records, 100), group_bytes=42_000)
-    parsed = []
-    layer_chains = parsed_lines.LayerChains
-    monkeypatch.setattr(
-        parsed_lines, "LayerChains", lambda raw: parsed.append(len(raw)) or layer_chains(raw)
-    )
+    parsed.clear()
     assert len((await log.search("retry", count={"fields": ["attempt"]})).counts) == 60
     assert parsed == [60]
+
+
+async def test_a_count_uses_the_lines_that_its_filter_has_parsed(parsed):
+    values = [b'{"%s":{"n":%d}}' % (b"page" if n % 5 else b"cart", n) for n in range(400)]
+    records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
+    log = UnsealedLog(batches_of(records, 100))
+    assert len((await log.search("cart.n=*", count={"fields": ["cart.n"]})).counts) == 80
+    assert parsed == [80]
 
 
 def nested_value(random, depth):
@@ -164,12 +207,7 @@ def test_re2_finds_the_same_format_patterns_as_python(monkeypatch):
                 assert pattern.positions_in(lowered, 9999) == expected, source
 
 
-def test_the_warm_up_of_a_worker_runs_the_bulk_parser(monkeypatch):
-    parsed = []
-    layer_chains = parsed_lines.LayerChains
-    monkeypatch.setattr(
-        parsed_lines, "LayerChains", lambda raw: parsed.append(len(raw)) or layer_chains(raw)
-    )
+def test_the_warm_up_of_a_worker_runs_the_bulk_parser(parsed):
     for _ in warm_up_steps():
         assert parsed
         parsed.clear()
