@@ -13,6 +13,7 @@ aliases: ``LineField("level")`` finds ``severity`` in a line without ``level``.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import repeat
 from typing import Any
 
 from millstream_server.logs.line.formats.json_object import RepeatedValues, parse_object
@@ -423,8 +424,11 @@ def _locate_in(root: Any, root_path: tuple[str, ...], name: str) -> list[Located
     if "." not in name and type(root) is dict:  # The usual case needs no stack.
         if name not in root:
             return []
-        if not isinstance(root[name], list):
-            return [(root[name], (*root_path, name))]
+        own = root[name]
+        if not isinstance(own, list):
+            return [(own, (*root_path, name))]
+        if type(own) is RepeatedValues and not any(map(isinstance, own, repeat(list))):
+            return [(own[0], (*root_path, name)), *zip(own[1:], repeat(None))]
     found = []
     pending: list[tuple[Any, Path, str | None]] = [(root, root_path, name)]
     while pending:

@@ -1,8 +1,9 @@
 """Chooses the encodings and the compression of a row group, and has pyarrow apply them. No I/O.
 
-zstd's level 9 takes about seven times as long as level 1. It saves a fifth on most logs, but
-nothing on lines that differ mainly in random ids, so a sample decides. Only a full row group is
-compressed hard. Merges copy such a group, but compress the rows of a small one again.
+zstd's level 8 takes about six times as long as level 1. It saves a fifth on most logs, but nothing
+on lines that differ mainly in random ids, so a sample decides. Level 9 saves hardly any more.
+Only a full row group is compressed hard. Merges copy such a group, but compress the rows of a small
+one again.
 """
 
 from collections.abc import Collection, Mapping
@@ -19,7 +20,7 @@ from millstream_server.sealing.rows import schema
 
 # On log lines with random ids, level 1 is faster than the default of 3, and its output is smaller.
 FAST_LEVEL = 1
-_HARD_LEVEL = 9
+_HARD_LEVEL = 8
 # zstd treats inputs of up to 256 KiB differently, so a smaller sample would predict little. On
 # lines with random ids, the sample saves about 6 %, although the whole row group saves nothing.
 _SAMPLE_BYTES = 512 * 1024

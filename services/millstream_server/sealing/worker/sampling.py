@@ -10,7 +10,13 @@ from contextlib import suppress
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.buffers import Numbers, numbers_of, taken
+from millstream_server.logs.columns.buffers import (
+    Numbers,
+    headers_of,
+    numbers_of,
+    strings_of,
+    taken,
+)
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.runtime.system.interfaces import Files
@@ -61,7 +67,8 @@ class _LineSampler:
         self._files = files
         self._offsets = _spread_offsets(job)
         self._aborted = AbortedBatches(job.aborted)
-        self._parts: list[RawLines] = []
+        self._values: list[pa.Array] = []
+        self._headers: list[pa.Array] = []
         # Each chosen offset adds its share of the bytes, so that the later sources get theirs.
         self._allowed_bytes = 0
 
@@ -83,14 +90,15 @@ class _LineSampler:
                 chosen = self._chosen_in(group.first_offset, end_offset)
                 if chosen:
                     rows = sealed.read(number, (schema.OFFSET, schema.VALUE))
-                    lines = RawLines(rows[schema.VALUE], sealed.read_header_sets([number]))
-                    self._add(lines.take(_indexes_of(rows, chosen)))
+                    indexes = _indexes_of(rows, chosen)
+                    headers = sealed.read_header_sets([number]).take(indexes)
+                    self._add(taken(rows[schema.VALUE], indexes), headers.to_arrow())
 
     def lines(self) -> RawLines:
-        if not self._parts:
+        if not self._values:
             return RawLines.of([])
-        values = pa.concat_arrays([part.values for part in self._parts])
-        return RawLines(values, HeaderSets.concatenated([part.headers for part in self._parts]))
+        headers = HeaderSets.from_arrow(pa.concat_arrays(self._headers))
+        return RawLines(pa.concat_arrays(self._values), headers)
 
     def _chosen_in(self, start_offset: int, end_offset: int) -> list[int]:
         offsets = self._offsets
@@ -98,17 +106,18 @@ class _LineSampler:
 
     def _add_decoded(self, rows: Rows) -> None:
         indexes = _indexes_of(rows, self._offsets)
-        headers = HeaderSets.from_arrow(taken(rows[schema.HEADERS], indexes))
-        self._add(RawLines(taken(rows[schema.VALUE], indexes), headers))
+        self._add(taken(rows[schema.VALUE], indexes), taken(rows[schema.HEADERS], indexes))
 
-    def _add(self, lines: RawLines) -> None:
-        sizes = lines.sizes + lines.headers.sizes(0)
-        self._allowed_bytes += _BYTES_MAX * len(lines) // len(self._offsets)
-        kept = lines.take(np.flatnonzero(sizes.cumsum() - sizes < self._allowed_bytes))
-        self._allowed_bytes -= int(sizes[: len(kept)].sum())
+    def _add(self, values: pa.Array, headers: pa.Array) -> None:
+        bounds, names, header_values = headers_of(headers)
+        header_sizes = np.diff(names.bounds[bounds]) + np.diff(header_values.bounds[bounds])
+        sizes = np.diff(strings_of(values).bounds) + header_sizes
+        self._allowed_bytes += _BYTES_MAX * len(values) // len(self._offsets)
+        kept = np.flatnonzero(sizes.cumsum() - sizes < self._allowed_bytes)
+        self._allowed_bytes -= int(sizes[kept].sum())
         if len(kept):
-            # The sample must not keep the headers of the other lines in memory.
-            self._parts.append(RawLines(kept.values, HeaderSets.concatenated([kept.headers])))
+            self._values.append(taken(values, kept))
+            self._headers.append(taken(headers, kept))
 
 
 def _indexes_of(rows: Rows, offsets: list[int]) -> Numbers:
