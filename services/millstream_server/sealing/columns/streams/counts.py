@@ -12,10 +12,8 @@ import numpy as np
 
 from millstream_server.logs.columns.cells import Cell, Mask
 from millstream_server.logs.columns.origins import LineOrigin, RowOrigins, with_labels
-from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.line.streams import DERIVED_FROM, Labels, label_field
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 
 #: The fields of the labels that a line can have without a push.
 DERIVED_FIELDS = [label_field(name) for name in DERIVED_FROM]
@@ -33,12 +31,6 @@ class StreamCount(NamedTuple):
     lines: int
     #: The size of the records' values.
     size_bytes: int
-
-
-def streams_in(lines: ParsedLines) -> tuple[list[StreamCount], Mask]:
-    """Return ``count_streams`` for lines that have no columns yet."""
-    table = lines.table(STANDARD_FIELDS)
-    return count_streams(table, lines.origins, lines.raw.sizes, np.ones(len(lines), bool))
 
 
 def count_streams(

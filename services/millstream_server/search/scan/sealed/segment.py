@@ -17,7 +17,7 @@ import numpy as np
 import pyarrow as pa
 
 from millstream_server.logs.columns.buffers import Numbers, numbers_of
-from millstream_server.logs.columns.cells import IRREGULAR, Mask
+from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.origins import (
     RowOrigins,
@@ -31,8 +31,7 @@ from millstream_server.logs.columns.table import Cells, FieldTable
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.columns.arrow import from_arrow, stored_names
 from millstream_server.sealing.columns.nanos import line_nanos, with_pushed_nanos
-from millstream_server.sealing.columns.schema import STANDARD_FIELDS, FieldColumn
-from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
+from millstream_server.sealing.columns.schema import FieldColumn
 from millstream_server.sealing.columns.streams.summaries import LabelledGroups, StreamSummaries
 from millstream_server.sealing.columns.summaries import CountSummaries, ValueSummaries
 from millstream_server.sealing.format.cached import NotCachedError
@@ -118,7 +117,7 @@ class SearchedSegment:
         labels = label_fields(names)
         if labels:
             table = self.fields(groups, line_fields(names), as_numbers)
-            return with_labels(table, labels, self._origins(groups).cells)
+            return with_labels(table, labels, self.origins(groups).cells)
         columns = self.columns_for(names)
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
@@ -183,11 +182,13 @@ class SearchedSegment:
             return streams.without(suspects)
         return streams
 
-    def streams(self, group: int, wanted: Mask) -> tuple[list[StreamCount], Mask]:
-        """Return ``count_streams`` for some rows of a row group."""
-        table = self.fields([group], STANDARD_FIELDS)
-        sizes = self.numbers([group], schema.LENGTH)
-        return count_streams(table, self._origins([group]), sizes, wanted)
+    def origins(self, groups: Sequence[int]) -> RowOrigins:
+        """Return the origin of each row, from the stream summaries if possible."""
+        stored = [self.groups[group] for group in groups]
+        streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
+        if streams and (origins := streams.origins(groups)):
+            return origins
+        return RowOrigins.of(self.headers(groups))
 
     def record_nanos(self, groups: Sequence[int]) -> Numbers:
         """Return ``record_nanos`` for each row. The file must have the current parser."""
@@ -237,13 +238,6 @@ class SearchedSegment:
         """False if a release without Loki's API may have sealed the file. During an upgrade, such
         a broker can receive pushed lines."""
         return self._index is not None and STREAM_SUMMARIES in self._index.section_versions
-
-    def _origins(self, groups: Sequence[int]) -> RowOrigins:
-        stored = [self.groups[group] for group in groups]
-        streams = self.stream_summaries() if any(group.has_headers for group in stored) else None
-        if streams and (origins := streams.origins(groups)):
-            return origins
-        return RowOrigins.of(self.headers(groups))
 
     @contextmanager
     def _reading(self, groups: Sequence[int], names: Collection[str]) -> Iterator[None]:

@@ -11,7 +11,8 @@ from millstream_server.erasure.offsets import ErasedOffsets
 from millstream_server.logs.columns.cells import IRREGULAR
 from millstream_server.logs.line import streams
 from millstream_server.logs.line.streams import PUSHED_FIELD, PushedStream, label_field
-from millstream_server.sealing.columns.streams.counts import StreamCount, streams_in
+from millstream_server.sealing.columns.schema import STANDARD_FIELDS
+from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet import derived
 from millstream_server.sealing.parquet.reader import LruCache
@@ -94,7 +95,9 @@ def check_segment(segment, lines):
     ]
     for group, span in enumerate(spans):
         wanted = rows[span] % 7 == 0
-        found, left = segment.streams(group, wanted)
+        table = segment.fields([group], STANDARD_FIELDS)
+        sizes = segment.numbers([group], "length")
+        found, left = count_streams(table, segment.origins([group]), sizes, wanted)
         assert totals(found, lines, rows[span][left]) == totals([], lines, rows[span][wanted])
 
 
@@ -106,7 +109,9 @@ def test_sealed_labels_equal_those_of_the_lines(seed):
     expected = totals([], lines, range(120))
     found, unknown = segment.stream_summaries().of(range(len(segment.groups)))
     assert (totals(found, lines, []), unknown) == (expected, [])
-    found, left = streams_in(lines.parsed())
+    parsed = lines.parsed()
+    table = parsed.table(STANDARD_FIELDS)
+    found, left = count_streams(table, parsed.origins, parsed.raw.sizes, np.ones(120, bool))
     assert totals(found, lines, np.flatnonzero(left)) == expected
 
 
