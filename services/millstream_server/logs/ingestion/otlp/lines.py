@@ -40,7 +40,7 @@ NS_PER_SECOND = 10**9
 
 
 class LineScope(Struct):
-    """What the lines of consecutive records share."""
+    """The fields and the size limit that the lines of consecutive records share."""
 
     origin: ResourceFields
     fields: ScopeFields
