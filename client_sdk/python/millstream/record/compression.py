@@ -8,6 +8,7 @@ import sys
 import threading
 import zlib
 from collections.abc import Iterator
+from functools import cache
 from struct import Struct
 from struct import error as StructError
 from typing import Any
@@ -46,6 +47,7 @@ class PayloadTooLargeError(DecompressionError):
     """The decompressed size exceeds the limit."""
 
 
+@cache
 def _cramjam(codec: str) -> Any:
     try:
         import cramjam

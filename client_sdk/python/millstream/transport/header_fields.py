@@ -12,6 +12,7 @@ import math
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from itertools import chain
 from urllib.parse import unquote_to_bytes
 
 import grpc
@@ -123,7 +124,7 @@ class FieldDecoder:
 
 def list_bytes(fields: Fields) -> int:
     """Return the size of a header list as SETTINGS_MAX_HEADER_LIST_SIZE defines it."""
-    return sum(_FIELD_BYTES + len(name) + len(value) for name, value in fields)
+    return _FIELD_BYTES * len(fields) + sum(map(len, chain.from_iterable(fields)))
 
 
 # Metadata
@@ -151,10 +152,10 @@ def metadata_of(fields: Fields) -> tuple[tuple[str, str | bytes], ...]:
     """Extract the application's metadata from header fields."""
     found: list[tuple[str, str | bytes]] = []
     for name, value in fields:
-        if name in _OWN or name.startswith(b":"):
+        if name in _OWN or name[:1] == b":":
             continue
         key = name.decode("latin-1")
-        if not key.endswith("-bin"):
+        if key[-4:] != "-bin":
             found.append((key, value.decode("latin-1")))
             continue
         for piece in value.split(b","):  # a proxy may have joined the values of a key

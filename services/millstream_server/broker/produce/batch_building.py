@@ -49,17 +49,18 @@ def batches_of_records(
 
 def batches_of_lines(lines: PartitionLines, times: Sequence[int]) -> list[bytes]:
     """Build the batches for log lines. ``times`` has a timestamp for every line."""
-    batches = []
-    for part in _batch_parts(times):
-        own_times = times[part]
-        batch = build_batch(
-            lines[part].payload(_deltas(own_times)),
-            record_count=len(own_times),
-            base_timestamp_ms=own_times[0],
-            max_timestamp_ms=max(own_times),
-        )
-        batches.append(batch)
-    return batches
+    if max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX:
+        return [_batch_of_lines(lines, times)]
+    return [_batch_of_lines(lines[part], times[part]) for part in _batch_parts(times)]
+
+
+def _batch_of_lines(lines: PartitionLines, times: Sequence[int]) -> bytes:
+    return build_batch(
+        lines.payload(_deltas(times)),
+        record_count=len(times),
+        base_timestamp_ms=times[0],
+        max_timestamp_ms=max(times),
+    )
 
 
 def _batch_parts(times: Sequence[int]) -> Iterator[slice]:

@@ -30,8 +30,6 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.transport.client_tasks import results_of
 
-# The options with which log lines are appended.
-_DEFAULT_OPTIONS = pb.PublishRequest()
 _ACKS = frozenset(pb.Acks.values())
 
 _Result = TypeVar("_Result")
@@ -63,6 +61,7 @@ class PublishHandler:
         self._peers = peers
         self._clock = clock
         self._random = random
+        self._loop = asyncio.get_running_loop()
 
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append the records. Raises ServiceError with the reason of the first record
@@ -224,18 +223,17 @@ class PublishHandler:
                     raise
             await asyncio.sleep(READY_POLL_S)
 
-    async def _send_batches(
+    def _send_batches(
         self, number: int, batches: list[bytes], caller: Caller, topic: TopicState
-    ) -> None:
+    ) -> Awaitable[None]:
         leader = self._routing.remote_leader(topic, number, forwarded=False)
         if leader is None:
-            _, done = self._submit(topic, number, batches, _DEFAULT_OPTIONS, are_valid=True)
-            await done
-            return
+            _, done = self._submit(topic, number, batches, pb.ACKS_ALL, are_valid=True)
+            return done
         channel = self._peers.channel(self._routing.image, leader)
         timeout_s = self._config.forward_timeout_ms / 1000
         call = forward_batches(channel, topic.topic_id, number, batches, caller, timeout_s)
-        await unless_fenced(call, leader, lambda: self._routing.image)
+        return unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _forward(
         self,
@@ -272,9 +270,10 @@ class PublishHandler:
         times = [
             record.timestamp_ms if record.HasField("timestamp_ms") else now_ms for record in records
         ]
-        append, done = self._submit(
-            topic, number, batches_of_records(*_columns(records), times, request), request
-        )
+        batches = batches_of_records(*_columns(records), times, request)
+        # A unary call needs a response, so acks=0 is treated as acks=1.
+        acks = pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks
+        append, done = self._submit(topic, number, batches, acks, timeout_ms=request.timeout_ms)
         await done
         response = pb.PublishResponse(durability=append.durability)
         add = response.records.add
@@ -292,21 +291,20 @@ class PublishHandler:
         topic: TopicState,
         number: int,
         batches: list[bytes],
-        request: pb.PublishRequest,
+        acks: int,
         *,
+        timeout_ms: int = 0,
         are_valid: bool = False,
     ) -> tuple[Append, asyncio.Future[None]]:
-        loop = asyncio.get_running_loop()
         # The future does not hold the append, since that would create a reference cycle per call.
-        future: asyncio.Future[None] = loop.create_future()
+        future: asyncio.Future[None] = self._loop.create_future()
         append = Append(
             topic.topic_id,
             number,
             batches,
-            # A unary call needs a response, so acks=0 is treated as acks=1.
-            acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
-            timeout_ms=request.timeout_ms,
-            received_at_s=loop.time(),
+            acks=acks,
+            timeout_ms=timeout_ms,
+            received_at_s=self._loop.time(),
             done=partial(_settle, future),
             has_valid_payloads=are_valid,
         )

@@ -8,16 +8,16 @@ not. Headers are therefore encoded with sizes, once for all lines that share the
     names   apppod    name_sizes   3, 3
     values  shopa     value_sizes  4, 1
 
-``LineHeaders.columns`` joins these byte strings for all lines of a batch, and then converts the
+``LineHeaders.encoded`` joins these byte strings for all lines of a batch, and then converts the
 sizes to end positions.
 """
 
 from array import array
 from collections.abc import Iterable, Sequence
 from io import BytesIO
-from itertools import compress, count
+from itertools import accumulate, compress, count
 from operator import add, attrgetter
-from typing import Any, Self
+from typing import Self
 
 from msgspec import Struct
 
@@ -111,22 +111,23 @@ class LineHeaders(Struct, gc=False):
         """Return the number of headers of all lines."""
         return len(b"".join(self.null_flags))
 
-    def columns(self) -> Any:
-        """Return the ``RawHeaderColumns`` of a batch, or None if no line has a header."""
+    def encoded(self) -> bytes:
+        """Return the `HeaderColumns` of a batch, or nothing if no line has a header."""
         null_flags = b"".join(self.null_flags)
         if not null_flags:
-            return None
+            return b""
         names = b"".join(self.names)
         values = b"".join(self.values)
-        null_indexes = compress(count(), null_flags) if 1 in null_flags else ()
-        return RawHeaderColumns(
-            record_ends=_ends_of(sizes_column(map(len, self.null_flags)), len(null_flags)),
-            name_ends=_ends_of(b"".join(self.name_sizes), len(names)),
-            names=names,
-            value_ends=_ends_of(b"".join(self.value_sizes), len(values)),
-            values=values,
-            null_values=array("I", null_indexes).tobytes(),
-        )
+        columns = RawHeaderColumns()
+        columns.record_ends = sizes_column(accumulate(map(len, self.null_flags)))
+        columns.name_ends = _ends_of(b"".join(self.name_sizes), len(names))
+        columns.names = names
+        columns.value_ends = _ends_of(b"".join(self.value_sizes), len(values))
+        columns.values = values
+        if 1 in null_flags:
+            columns.null_values = sizes_column(compress(count(), null_flags))
+        encoded: bytes = columns.SerializeToString()
+        return encoded
 
 
 def sizes_column(sizes: Iterable[int]) -> bytes:

@@ -5,8 +5,12 @@ from collections.abc import Sequence
 from msgspec import Struct, field
 
 from millstream.record import encode_records
-from millstream.record.wire import RawRecords
+from millstream.record.wire import encode_varint
+from millstream.v1.record_pb2 import Records
 from millstream_server.logs.ingestion.encoded_headers import LineHeaders
+from millstream_server.runtime.rpc.protobuf_fields import delimited_tag
+
+_HEADERS_TAG = encode_varint(delimited_tag(Records.HEADERS_FIELD_NUMBER))
 
 
 class PartitionLines(Struct):
@@ -26,11 +30,18 @@ class PartitionLines(Struct):
             self.headers[part],
         )
 
+    def extend(self, later: "PartitionLines") -> None:
+        """Add further lines."""
+        self.values += later.values
+        self.timestamps_ms += later.timestamps_ms
+        self.keys += later.keys
+        self.headers.extend(later.headers)
+
     def payload(self, timestamp_deltas_ms: Sequence[int] | None) -> tuple[bytes, ...]:
         """Return the payload of a batch with these lines, in pieces."""
         keys = None if self.keys.count(None) == len(self.keys) else self.keys
-        # Protobuf reads concatenated messages as one message.
+        records = encode_records(self.values, keys, timestamp_deltas_ms)
+        headers = self.headers.encoded()
         return (
-            encode_records(self.values, keys, timestamp_deltas_ms),
-            RawRecords(headers=self.headers.columns()).SerializeToString(),
+            (records, _HEADERS_TAG, encode_varint(len(headers)), headers) if headers else (records,)
         )

@@ -11,8 +11,7 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Mapping, Sequence
 from operator import add
 from typing import Protocol, Self, cast
 
@@ -130,29 +129,22 @@ class LineStore(Struct, frozen=True):
     throttle_retry_ms: int
     workers: WorkerPool
 
-    @contextmanager
-    def writer(self, caller: Caller, size: int) -> Iterator["LineWriter"]:
-        """Open the writer for a request of ``size`` bytes. Raises ServiceError UNAVAILABLE."""
-        try:
-            self.budget.take(size, self.throttle_retry_ms)
-        except ServiceError as error:
-            raise _unavailable(error) from None
-        try:
-            yield LineWriter(self, caller)
-        finally:
-            self.budget.give_back(size)
+    def writer(self, caller: Caller, size: int) -> "LineWriter":
+        """Return the writer for a request of ``size`` bytes. Use it in a ``with`` statement."""
+        return LineWriter(self, caller, size)
 
 
 class LineWriter:
     """Publishes the lines of one request, one portion after another, which keeps the order within
     each partition. Its coroutines raise ServiceError UNAVAILABLE after a temporary error."""
 
-    def __init__(self, store: LineStore, caller: Caller) -> None:
+    def __init__(self, store: LineStore, caller: Caller, request_bytes: int) -> None:
         #: The number of lines that can never be stored, and the error of the first.
         self.rejected = 0
         self.first_error: ServiceError | None = None
         self._store = store
         self._caller = caller
+        self._request_bytes = request_bytes
         self._has_stored = False
         # Half of the request size limit is reserved for the request's other fields.
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
@@ -162,13 +154,25 @@ class LineWriter:
         self._portion_records = 0
         self._portion_bytes = 0
 
+    def __enter__(self) -> Self:
+        """Reserve the request's bytes. Raises ServiceError UNAVAILABLE."""
+        try:
+            self._store.budget.take(self._request_bytes, self._store.throttle_retry_ms)
+        except ServiceError as error:
+            raise _unavailable(error) from None
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._store.budget.give_back(self._request_bytes)
+
     async def target(self, source: LineSource) -> LineTarget | ServiceError:
         """Return a source's target, or the permanent error with which to ``reject`` its lines."""
         name = source.topic
         store = self._store
         if name not in self._topics:
             try:
-                await self._caller.access.check(topics([name]))
+                if self._caller.access.restricted:
+                    await self._caller.access.check(topics([name]))
                 topic = await store.publisher.writable_topic(name, self._caller)
                 self._topics[name] = topic, settings(topic.configs, store.topic_defaults)
             except ServiceError as error:
@@ -197,7 +201,8 @@ class LineWriter:
         headers: LineHeaders | None = None,
     ) -> None:
         """Add lines, and publish each portion that becomes full. Lines that would make the leader
-        reject their whole portion are rejected here. ``headers`` replace those of the source."""
+        reject their whole portion are rejected here. ``headers`` replace those of the source,
+        and then belong to the writer."""
         if time_is_up():
             await yield_time_slice()
         count = len(lines)
@@ -268,26 +273,24 @@ class LineWriter:
     ) -> None:
         source = target.source
         count = len(values)
-        lines = self._portion.get((source.topic, target.partition))
-        if lines is None:
-            lines = self._portion[source.topic, target.partition] = PartitionLines()
-        lines.values += values
-        lines.timestamps_ms += timestamps_ms
-        lines.keys += [source.key] * count
-        lines.headers.extend(headers)
+        lines = PartitionLines([*values], [*timestamps_ms], [source.key] * count, headers)
+        earlier = self._portion.setdefault((source.topic, target.partition), lines)
+        if earlier is not lines:
+            earlier.extend(lines)
         self._portion_records += count
         self._portion_bytes += size
 
-    async def _flush(self) -> None:
+    def _flush(self) -> Awaitable[object]:
         portion = self._portion
         self._portion = {}
         self._portion_records = self._portion_bytes = 0
-        calls = [self._publish(*partition, records) for partition, records in portion.items()]
-        await (calls[0] if len(calls) == 1 else results_of(calls))
+        calls = list(map(self._publish, portion, portion.values()))
+        return calls[0] if len(calls) == 1 else results_of(calls)
 
-    async def _publish(self, topic: str, partition: int, records: PartitionLines) -> None:
+    async def _publish(self, destination: tuple[str, int], records: PartitionLines) -> None:
         """Publish records. If the leader rejects them because of an invalid record, publish each
         half separately, until only the invalid records remain."""
+        topic, partition = destination
         try:
             await self._store.publisher.publish_lines(topic, partition, records, self._caller)
             self._has_stored = True
@@ -299,5 +302,5 @@ class LineWriter:
                 self.reject(1, ServiceError(error.reason, f"{error.message} (topic {topic})"))
                 return
         middle = len(records.values) // 2
-        await self._publish(topic, partition, records[:middle])
-        await self._publish(topic, partition, records[middle:])
+        await self._publish(destination, records[:middle])
+        await self._publish(destination, records[middle:])

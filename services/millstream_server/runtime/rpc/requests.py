@@ -16,6 +16,7 @@ from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.descriptor_pb2 import MethodOptions
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
+from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
@@ -23,6 +24,17 @@ from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 HINTS_FROM = 1_000
 # Only these services reject unknown fields: between nodes, the older version ignores them.
 PUBLIC_PACKAGE = "millstream.v1"
+
+
+class BuiltRequest(Struct, gc=False):
+    """A request that an HTTP route has built itself, so that it needs no parsing."""
+
+    message: Message
+    #: The size that counts towards the caller's quotas.
+    size_bytes: int
+
+    def __len__(self) -> int:
+        return self.size_bytes
 
 
 def refuses_unknown_fields(method: MethodDescriptor) -> bool:

@@ -28,7 +28,7 @@ from millstream_server.runtime.rpc.gate import CallGate, CallThrottle, CheckedSt
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
 from millstream_server.runtime.rpc.older_nodes import forwarded_without_client
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
-from millstream_server.runtime.rpc.requests import parser_of
+from millstream_server.runtime.rpc.requests import BuiltRequest, parser_of
 from millstream_server.runtime.rpc.rows import MethodRow, ServiceRows
 
 # Leaves space for the fields that another node may add when it forwards a response.
@@ -226,8 +226,8 @@ class _MethodWrapper:
         return response if type(response) is bytes else response.SerializeToString()
 
     async def _serve(self, callers: Callers, data: Any, context: Context) -> bytes | None:
-        """Serve one call. If the method has a single request, ``data`` is its bytes, or the error
-        with which the conversion of a Connect request failed."""
+        """Serve one call. If the method has a single request, ``data`` is its bytes, a
+        ``BuiltRequest``, or the error with which the conversion of an HTTP request failed."""
         metrics, peer, begin_s = self._metrics, context.peer(), time.perf_counter()
         metrics.call_started(peer)
         completed, admitted, forwarded = False, False, False
@@ -269,7 +269,7 @@ class _MethodWrapper:
             # A stream always gets an account, because a quota may be set while it is open.
             throttle = None if self._nodes_only else self._table.throttle
             if throttle and (self._reads_stream or self._writes_stream or throttle.active):
-                size = len(data) if isinstance(data, bytes) else 0
+                size = len(data) if isinstance(data, bytes | BuiltRequest) else 0
                 caller = await throttle.admit(caller, row, context, size)
             if not self._reads_stream:
                 request = self._parsed(data, caller)
@@ -281,7 +281,8 @@ class _MethodWrapper:
             if access.restricted and request is not None and not row.denies_entries:
                 await access.check(row.resources(request))
             if not (self._reads_stream or self._writes_stream):
-                return await self._unary(request, caller)
+                respond = self._respond if row.audit is None else self._respond_with_audit
+                return await respond(request, caller)
             if gate is None or not (access.restricted or caller.login):
                 return await self._streaming(request, context, caller)
             async with gate.watching(caller, resumable=self._reads_stream or row.denies_entries):
@@ -311,7 +312,7 @@ class _MethodWrapper:
                     raise
         return None
 
-    async def _unary(self, request: Any, caller: Caller) -> Any:
+    async def _respond_with_audit(self, request: Any, caller: Caller) -> Any:
         audit = self._row.audit
         if audit is None or caller.forwarded or not audit.applies_to(request):
             return await self._respond(request, caller)
@@ -321,7 +322,9 @@ class _MethodWrapper:
             line.response = self._response_type.FromString(response) if encoded else response
         return response
 
-    def _parsed(self, data: bytes | ServiceError, caller: Caller) -> Any:
+    def _parsed(self, data: bytes | BuiltRequest | ServiceError, caller: Caller) -> Any:
+        if isinstance(data, BuiltRequest):
+            return data.message
         try:
             if isinstance(data, ServiceError):
                 raise data
@@ -334,12 +337,11 @@ class _MethodWrapper:
     async def _respond(self, request: Any, caller: Caller) -> Any:
         if self._counters is None:
             return await self._row.handler(self._servicer, request, caller)
-        now_s = asyncio.get_running_loop().time
-        begin_s = now_s()
+        begin_s = time.perf_counter()
         try:
             return await self._row.handler(self._servicer, request, caller)
         finally:
-            self._counters.durations[self._row.api].observe(now_s() - begin_s)
+            self._counters.durations[self._row.api].observe(time.perf_counter() - begin_s)
 
     def _checked(self, response: Any) -> bytes:
         """Serialise the only response of a call. Raises ServiceError if it is too large, because

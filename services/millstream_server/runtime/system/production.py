@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
@@ -201,9 +201,13 @@ class ThreadTeam:
         if len(jobs) < 2:
             run_in_turn(jobs)
             return
-        running = [self._pool.submit(job) for job in jobs]
-        wait(running)
-        for future in running:
+        others = [self._pool.submit(job) for job in jobs[1:]]
+        try:
+            jobs[0]()  # Passing a job to a thread costs more CPU time than a sync does.
+        finally:
+            for future in others:
+                future.exception()  # waits for the job
+        for future in others:
             future.result()
 
     def close(self) -> None:

@@ -14,13 +14,16 @@ _Result = TypeVar("_Result")
 _share: ContextVar[Share | None] = ContextVar("share", default=None)
 
 
-def start_client_task(share: Share, work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
-    """Run a new request of a client as a task."""
+def start_client_task(
+    share: Share,
+    work: Coroutine[Any, Any, _Result],
+    loop: asyncio.AbstractEventLoop | None = None,
+) -> asyncio.Task[_Result]:
+    """Run a new request of a client as a task. Passing the running loop saves a system call."""
     context = copy_context()
     context.run(_share.set, share)
-    return asyncio.get_running_loop().create_task(
-        _MeteredCoroutine(share, work, new=True), context=context
-    )
+    loop = loop or asyncio.get_running_loop()
+    return loop.create_task(_MeteredCoroutine(share, work, new=True), context=context)
 
 
 def current_share() -> Share | None:

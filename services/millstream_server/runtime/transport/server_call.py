@@ -6,6 +6,7 @@ import enum
 import inspect
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from types import CoroutineType
 from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
@@ -56,8 +57,9 @@ class CallStream(Protocol):
     async def wait(self) -> None:
         """Wait until a message is available or the stream has ended."""
 
-    async def receive(self) -> bytes | None:
-        """Return the next message, or None at the end of the stream. Raises MessageFault."""
+    async def receive(self) -> object:
+        """Return the next message in a form that the handler accepts, usually as bytes, or None at
+        the end of the stream. Raises MessageFault."""
 
     async def send(self, message: bytes) -> None:
         """Send a message, and wait while too much data is queued."""
@@ -144,13 +146,16 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     async def run(self, find_handler: FindHandler) -> None:
         """Like ``start``, but in the calling client task, which must have no further work."""
-        share, sent_s = current_share(), self._connection.loop.time()
+        share = current_share()
         assert share is not None
-        self.task = asyncio.current_task()
+        self.task = asyncio.current_task(self._connection.loop)
         try:
             if share.budget.behind:
+                sent_s = self._connection.loop.time()
                 await yield_time_slice(new=True)
-            await self._serve_in_time(find_handler, share, sent_s)
+                await self._serve_in_time(find_handler, share, sent_s)
+            else:
+                await self._serve(find_handler)
         finally:
             self.task = None
             self._connection.call_ended(self)
@@ -208,7 +213,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
                 self._code, self._details = _S.UNIMPLEMENTED, "Method not found!"
             else:
                 await self._run()
-            await self._let_client_begin()
+            if not self._received:
+                await self._let_client_begin()
             self._send_status(self._code, self._details)
         except asyncio.CancelledError as cancelled:
             without_tracebacks(cancelled)
@@ -222,13 +228,14 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     async def _let_client_begin(self) -> None:
         """Wait for the client's first message. grpcio's clients report an internal error if the
         status arrives before they have sent it."""
-        if not self._received and not self._finished:
+        if not self._finished:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_MESSAGE_S):
                     await self.stream.wait()
 
     async def _handler_failed(self, error: Exception) -> None:
-        await self._let_client_begin()
+        if not self._received:
+            await self._let_client_begin()
         if self._finished:
             return
         if error is self._aborted:
@@ -255,11 +262,14 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             or handler.stream_stream
         )
         result = behaviour(request, self)
-        if inspect.isasyncgen(result):
+        if type(result) is CoroutineType:  # the usual case, which `inspect` is slow to recognize
+            response = await result
+        elif inspect.isasyncgen(result):
             async for response in result:
                 await self.write(response)
             return
-        response = await result if inspect.isawaitable(result) else result
+        else:
+            response = await result if inspect.isawaitable(result) else result
         if not handler.response_streaming and self._code is _S.OK:
             await self.write(response)
 
@@ -341,7 +351,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         if self._finished:
             return
         try:
-            trailing = metadata_fields(tuple(self._trailing))
+            trailing = metadata_fields(tuple(self._trailing)) if self._trailing else []
         except ValueError as error:
             code, details, trailing = _S.INTERNAL, str(error), []
         self._code, self._details = code, details

@@ -1,7 +1,7 @@
 """Runs an HTTP request through the same table of calls as gRPC."""
 
 import asyncio
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol
 
@@ -12,6 +12,7 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.requests import BuiltRequest
 from millstream_server.runtime.transport.exchange import HttpExchange, HttpRequest
 from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_server.runtime.web.converter import ThreadedConverter
@@ -42,8 +43,8 @@ class Translation(Protocol):
     def timeout_s(self) -> float | None:
         """Return the caller's timeout, if there is one. Raises ServiceError."""
 
-    async def request(self, body: bytes) -> bytes:
-        """Return the serialised request. Raises ServiceError or MessageFault."""
+    async def request(self, body: bytes) -> bytes | BuiltRequest:
+        """Return the request for the table of calls. Raises ServiceError or MessageFault."""
 
     def begin(self) -> None:
         """Send the response headers, if the protocol sends them before the status."""
@@ -67,20 +68,23 @@ class WebCall:
         self._request = context.request
         self._method = method
         self._translation = translation
-        self._message: bytes | None = b""
+        self._message: bytes | BuiltRequest | None = b""
         self._first_metadata: Fields = []
 
     async def run(self) -> None:
         """Read the request, and serve it."""
         find_handler = self._context.find_handler
-        begin_s = self.loop.time()
         timeout_s = None
         if (anonymous := self._request.anonymous) is not None:
             find_handler = anonymous.finder(find_handler)
         try:
             timeout_s = self._translation.timeout_s()
-            async with nullcontext() if timeout_s is None else asyncio.timeout(timeout_s):
+            if timeout_s is None:
                 self._message = await self._read(self._context.exchange)
+            else:
+                deadline_s = self.loop.time() + timeout_s
+                async with asyncio.timeout_at(deadline_s):
+                    self._message = await self._read(self._context.exchange)
         except ServiceError as error:
             find_handler = partial(_rejecting, find_handler, without_tracebacks(error))
         except MessageFault as fault:
@@ -92,14 +96,14 @@ class WebCall:
             self._translation.end(Status(grpc.StatusCode.DEADLINE_EXCEEDED, late, []))
             return
         if timeout_s is not None:
-            timeout_s -= self.loop.time() - begin_s
+            timeout_s = deadline_s - self.loop.time()
         self._translation.begin()
         call = ServerCall(self, self._method, self._request.fields, timeout_s)
         call.stream = self
         self._context.exchange.on_abandoned = call.abandon
         await call.run(find_handler)
 
-    async def _read(self, exchange: HttpExchange) -> bytes:
+    async def _read(self, exchange: HttpExchange) -> bytes | BuiltRequest:
         if (anonymous := self._request.anonymous) is not None and not anonymous.bytes_max:
             with suppress(TimeoutError):
                 await exchange.body(_DISCARD_S)
@@ -110,7 +114,7 @@ class WebCall:
     async def wait(self) -> None:
         """Return at once, because the whole request has arrived before the call starts."""
 
-    async def receive(self) -> bytes | None:
+    async def receive(self) -> bytes | BuiltRequest | None:
         """Return the only request, and None after that."""
         message, self._message = self._message, None
         return message

@@ -165,7 +165,8 @@ class WebFront:
             self._decompressor,
         )
         try:
-            context.fields = self._admit(request)
+            if b"origin" in dict(request.fields):
+                context.fields = self._admit(request)
             if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
                 message = f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes"
                 raise HttpError(431, Reason.REQUEST_TOO_LARGE, message)
@@ -186,7 +187,7 @@ class WebFront:
         for origin in origins:
             if origin not in self._origins:
                 self._check_is_console(origin.decode("latin-1"), request)
-        return cors.response_fields(origins[0]) if origins and origins[0] in self._origins else []
+        return cors.response_fields(origins[0]) if origins[0] in self._origins else []
 
     def _check_is_console(self, origin: str, request: HttpRequest) -> None:
         message = f"the origin {origin!r} is not in cors.allowed.origins"

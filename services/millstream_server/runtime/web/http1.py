@@ -3,7 +3,7 @@
 import asyncio
 import math
 import socket
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import suppress
 from typing import Protocol, cast
 
@@ -90,6 +90,7 @@ class Http1Connection(AcceptedConnection):
         self.on_abandoned: Callable[[], None] | None = None
         self._transport: asyncio.Transport
         self._peer = ""
+        self._identity: Mapping[str, Iterable[bytes]] = {}
         # A request does not reset the timer, which is expensive. The timer checks when the
         # connection became idle (None during a request), and how much was unsent at that time.
         self._idle_timer: asyncio.TimerHandle
@@ -101,7 +102,9 @@ class Http1Connection(AcceptedConnection):
         # The body of the current request, and how much of it counts as held.
         self._body = BodyReader(limits.message_bytes_max)
         self._body_bytes = 0
-        self._arrived = asyncio.Event()
+        self._has_body = False
+        # Wakes the handler, if it had to wait for the body.
+        self._body_waiter: asyncio.Future[None] | None = None
         self._fault: MessageFault | None = None
         # True if no request is served after the current one.
         self._last = False
@@ -116,6 +119,7 @@ class Http1Connection(AcceptedConnection):
         """Start the idle timeout, and count the connection if the server requires a login."""
         self._transport = cast("asyncio.Transport", transport)
         self._peer = address_of(transport.get_extra_info("peername"))
+        self._identity = identity_of(transport.get_extra_info("peercert"))
         self._transport.set_write_buffer_limits(_BUFFERED_BYTES_MAX)
         self._begin_idling()
         self._idle_timer = self._loop.call_later(self._idle_timeout_s, self._check_idle)
@@ -173,11 +177,12 @@ class Http1Connection(AcceptedConnection):
             elif type(event) is bytes:
                 self._hold(event)
             elif event is RequestMark.END_OF_BODY:
-                self._arrived.set()
+                self._end_body()
             else:
                 # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
                 self._discards_input = True
-            if self._share.budget.time_is_up():
+            # A request has few events, except for the parts of its body.
+            if type(event) is bytes and self._share.budget.time_is_up():
                 self._defer()
                 return
 
@@ -200,11 +205,10 @@ class Http1Connection(AcceptedConnection):
             self._reject(400, "the request has both content-length and transfer-encoding")
             return
         self._idle_since_s = None
-        self._arrived.clear()
+        self._has_body = False
         # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
-        identity = identity_of(self._transport.get_extra_info("peercert"))
-        request = HttpRequest(head.method, head.target, fields, self._peer, identity)
+        request = HttpRequest(head.method, head.target, fields, self._peer, self._identity)
         if self._pending_login is None:
             self._accept(request)
         elif list_bytes(fields) > HEADER_LIST_BYTES_MAX:
@@ -237,12 +241,13 @@ class Http1Connection(AcceptedConnection):
         self._start(self._serve(request))
 
     def _start(self, work: Coroutine[None, None, None]) -> None:
-        task = start_client_task(self._share, work)
+        task = start_client_task(self._share, work, self._loop)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _serve(self, request: HttpRequest) -> None:
-        await self._writable.wait()  # responses that are not read must not pile up
+        if not self._writable.is_set():  # responses that are not read must not pile up
+            await self._writable.wait()
         try:
             await self._handler(request, self)
         except Exception:
@@ -261,15 +266,24 @@ class Http1Connection(AcceptedConnection):
         except MessageFault as fault:
             self._fault, self._discards_input = without_tracebacks(fault), True
             self._drop_body()  # at once, or all other arriving requests would be rejected too
-            self._arrived.set()
+            self._end_body()
         else:
             self._body_bytes += len(data)
             self._held.add(len(data))
 
+    def _end_body(self) -> None:
+        self._has_body = True
+        self._wake_body_waiter()
+
+    def _wake_body_waiter(self) -> None:
+        if self._body_waiter is not None and not self._body_waiter.done():
+            self._body_waiter.set_result(None)
+
     def _drop_body(self) -> None:
-        self._held.add(-self._body_bytes)
-        self._body_bytes = 0
-        self._body.clear()
+        if self._body_bytes:
+            self._held.add(-self._body_bytes)
+            self._body_bytes = 0
+            self._body.clear()
 
     def _reject(self, status: int, why: str) -> None:
         reason = shortened(f"HTTP/1.1: {why}")
@@ -290,14 +304,25 @@ class Http1Connection(AcceptedConnection):
             if not self._body.bytes_max:
                 return b""
             self._send(CONTINUE)
-        if not self._arrived.is_set():
-            async with asyncio.timeout(timeout_s):
-                await self._arrived.wait()
+        if not self._has_body:
+            await self._wait_for_body(timeout_s)
         if self._fault is not None:
             raise self._fault
         body = self._body.last()
         self._drop_body()
         return body
+
+    async def _wait_for_body(self, timeout_s: float) -> None:
+        # Many clients write the head and the body separately, and `asyncio.timeout` is slow.
+        self._body_waiter = self._loop.create_future()
+        timer = self._loop.call_later(timeout_s, self._wake_body_waiter)
+        try:
+            await self._body_waiter
+        finally:
+            timer.cancel()
+            self._body_waiter = None
+        if not self._has_body:
+            raise TimeoutError
 
     def respond(self, status: int, fields: Fields) -> None:
         """Send the status line and the headers."""

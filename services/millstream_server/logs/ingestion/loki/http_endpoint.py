@@ -14,10 +14,13 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.line_service import BODY_BYTES_MAX
 from millstream_server.logs.ingestion.loki.push import too_large
 from millstream_server.logs.ingestion.loki.reports import PushReports
+from millstream_server.runtime.rpc.requests import BuiltRequest
 from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.error_responses import http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
+
+_NO_RESPONSE = PushStreamsResponse()
 
 
 class PushTranslation:
@@ -26,28 +29,29 @@ class PushTranslation:
     def __init__(self, context: WebContext, reports: PushReports) -> None:
         self._context = context
         self._reports = reports
-        self._response = PushStreamsResponse()
+        self._response = _NO_RESPONSE
 
     def timeout_s(self) -> None:
         """The route has no header for a timeout."""
 
-    async def request(self, body: bytes) -> bytes:
+    async def request(self, body: bytes) -> BuiltRequest:
         """Wrap the body, which is still encoded, in a `PushStreamsRequest`."""
         fields = dict(self._context.request.fields)
         encoding = fields.get(b"content-encoding", b"").lower().decode("latin-1")
-        return PushStreamsRequest(
+        request = PushStreamsRequest(
             body=body,
             topic=_topic_of(fields.get(b"x-scope-orgid", b"").decode("latin-1")),
             is_json=fields.get(b"content-type", b"").lower().startswith(JSON),
             content_encoding="" if encoding == "identity" else encoding,
-        ).SerializeToString()
+        )
+        return BuiltRequest(request, len(body))
 
     def begin(self) -> None:
         """The headers depend on the status."""
 
     async def send(self, message: bytes) -> None:
         """Keep the response until the status is known."""
-        self._response.ParseFromString(message)
+        self._response = PushStreamsResponse.FromString(message)
 
     def end(self, status: Status) -> None:
         """Respond with 204 if every line was stored, and otherwise report the failure."""

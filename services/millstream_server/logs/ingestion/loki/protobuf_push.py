@@ -5,12 +5,16 @@ gets a stream in *slices* of limited size. A slice ends before bytes that look l
 entry. A line may contain such bytes too, but the slice then ends within a field, and the parser
 fails.
 
+Reading a field from Python costs more than parsing it. A slice is therefore parsed a second time,
+with a type that *merges* its entries: the parser then returns the lines of all entries as one list,
+and their seconds and nanoseconds as two more.
+
 If the parser fails, or an entry is invalid or needs a correction, the slice is decoded one field at
 a time. That rejects only the invalid entries, each with its reason.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import repeat
 from operator import add, attrgetter, mul
 from typing import Any
@@ -55,30 +59,35 @@ _GET_METADATA = attrgetter("metadata")
 _GET_PAIR = attrgetter("name", "value")
 
 
-def _stream_type() -> Any:
+def _stream_type(*, merges_entries: bool) -> Any:
     """Return Loki's ``StreamAdapter``. Its labels and lines are bytes, because they need not be
     UTF-8. Its labels are repeated, so that empty labels differ from absent labels."""
     field = descriptor_pb2.FieldDescriptorProto
+    repeated = field.LABEL_REPEATED
+    # The parser merges the occurrences of a message that is not repeated, and joins their lists.
+    entries_label = field.LABEL_OPTIONAL if merges_entries else repeated
+    scalar_label = repeated if merges_entries else field.LABEL_OPTIONAL
     file = descriptor_pb2.FileDescriptorProto(name="loki_push.proto", syntax="proto3")
     time = file.message_type.add(name="Time")
-    time.field.add(name="seconds", number=1, type=field.TYPE_INT64)
-    time.field.add(name="nanos", number=2, type=field.TYPE_INT32)
+    time.field.add(name="seconds", number=1, type=field.TYPE_INT64, label=scalar_label)
+    time.field.add(name="nanos", number=2, type=field.TYPE_INT32, label=scalar_label)
     pair = file.message_type.add(name="Pair")
     pair.field.add(name="name", number=1, type=field.TYPE_STRING)
     pair.field.add(name="value", number=2, type=field.TYPE_STRING)
     entry = file.message_type.add(name="Entry")
     entry.field.add(name="time", number=1, type_name="Time")
-    entry.field.add(name="line", number=2, type=field.TYPE_BYTES)
-    entry.field.add(name="metadata", number=3, type_name="Pair", label=field.LABEL_REPEATED)
+    entry.field.add(name="line", number=2, type=field.TYPE_BYTES, label=scalar_label)
+    entry.field.add(name="metadata", number=3, type_name="Pair", label=repeated)
     stream = file.message_type.add(name="Stream")
-    stream.field.add(name="labels", number=1, type=field.TYPE_BYTES, label=field.LABEL_REPEATED)
-    stream.field.add(name="entries", number=2, type_name="Entry", label=field.LABEL_REPEATED)
+    stream.field.add(name="labels", number=1, type=field.TYPE_BYTES, label=repeated)
+    stream.field.add(name="entries", number=2, type_name="Entry", label=entries_label)
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("Stream"))
 
 
-_parse_stream = _stream_type().FromString
+_parse_stream = _stream_type(merges_entries=False).FromString
+_parse_merged = _stream_type(merges_entries=True).FromString
 
 
 def decode_protobuf(body: bytes, *, is_on_loop: bool = False) -> LokiPush:
@@ -121,31 +130,36 @@ class _StreamDecoder:
 
     def _add_in_bulk(self, begin: int, end: int) -> bool:
         """Add the fields of a slice, or return False and add nothing."""
+        data = bytes(self._data[begin:end])
         try:
-            stream = _parse_stream(bytes(self._data[begin:end]))
+            stream = _parse_stream(data)
+            merged = _parse_merged(data).entries
         except DecodeError:
             return False
         push = self._push
-        push.expect_work(len(stream.entries))
-        entries = stream.entries[:]
-        if not entries:
+        entry_count = len(stream.entries)
+        pair_count = len(merged.metadata)
+        push.expect_work(entry_count + pair_count)
+        if not entry_count:
             return False
-        times = list(map(_GET_TIME, entries))
-        whole_seconds_ns = map(mul, map(_GET_SECONDS, times), repeat(10**9))
-        times_ns = list(map(add, whole_seconds_ns, map(_GET_NANOS, times)))
-        pair_lists = list(map(_GET_METADATA, entries))
-        pair_count = sum(map(len, pair_lists))
-        metadata: list[Pairs] = [()] * len(entries)
+        # The parser drops all but the last value of a field that an entry has several times.
+        has_no_repetition = stream.ByteSize() == len(data)
+        columns = _merged_columns(merged, entry_count) if has_no_repetition else None
+        if columns is None:
+            columns = _entry_columns(stream.entries[:])
         if pair_count:
-            push.expect_work(pair_count)
-            metadata = list(map(tuple, map(map, repeat(_GET_PAIR), pair_lists)))
-        if not need_no_correction(times_ns, metadata):
+            pair_lists = map(_GET_METADATA, stream.entries[:])
+            columns.metadata = list(map(tuple, map(map, repeat(_GET_PAIR), pair_lists)))
+        if not need_no_correction(columns.times_ns, columns.metadata):
             return False
-        label_texts = stream.labels
-        push.count_parts(len(label_texts) + len(entries) + pair_count)
+        label_texts = stream.labels[:]
+        push.count_parts(len(label_texts) + entry_count + pair_count)
         if label_texts:
             self._label_text = label_texts[-1]
-        self._columns.extend(EntryColumns(times_ns, list(map(_GET_LINE, entries)), metadata))
+        if begin:
+            self._columns.extend(columns)
+        else:
+            self._columns = columns
         return True
 
     def _add_fields(self, at: int, end_min: int) -> int:
@@ -164,6 +178,28 @@ class _StreamDecoder:
             if end >= end_min:
                 return end
         return len(data)
+
+
+def _merged_columns(merged: Any, entry_count: int) -> EntryColumns | None:
+    """Return entries without their metadata, or None if any omits a field because it is empty."""
+    time = merged.time
+    seconds = time.seconds[:]
+    nanos = time.nanos[:] or [0] * entry_count
+    lines = merged.line[:]
+    if not len(seconds) == len(nanos) == len(lines) == entry_count:
+        return None
+    return EntryColumns(_times_ns(seconds, nanos), lines, [()] * entry_count)
+
+
+def _entry_columns(entries: list[Any]) -> EntryColumns:
+    """Return entries without their metadata."""
+    times = list(map(_GET_TIME, entries))
+    times_ns = _times_ns(map(_GET_SECONDS, times), map(_GET_NANOS, times))
+    return EntryColumns(times_ns, list(map(_GET_LINE, entries)), [()] * len(entries))
+
+
+def _times_ns(seconds: Iterable[int], nanos: Iterable[int]) -> list[int]:
+    return list(map(add, map(mul, seconds, repeat(10**9)), nanos))
 
 
 def _labels(push: LokiPush, text: bytes) -> Pairs:

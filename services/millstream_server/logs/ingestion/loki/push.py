@@ -142,10 +142,10 @@ class LokiPush(Struct):
         except ValueError as problem:
             self.reject(len(columns), problem)
             return
-        self._repeated_bytes += len(columns) * labels.length
+        self._repeated_bytes += len(columns.lines) * labels.length
         if self._repeated_bytes > _REPEATED_BYTES_MAX:
             raise too_large(f"{_REPEATED_BYTES_MAX >> 20} MiB of labels, counted once per line")
-        if columns:
+        if columns.lines:
             self.streams.append(PushStream(labels, columns))
 
     def _labels(self, parse: LabelParser, text: bytes) -> StreamLabels:

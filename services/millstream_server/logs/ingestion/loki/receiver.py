@@ -3,6 +3,9 @@
 The modules that serve a push are imported by the first push, because many nodes never receive one.
 """
 
+from collections.abc import Awaitable, Callable
+from functools import cached_property
+
 from prometheus_client import CollectorRegistry
 
 from millstream.v1.line_service_pb2 import PushStreamsRequest, PushStreamsResponse
@@ -15,7 +18,7 @@ from millstream_server.logs.ingestion.loki.reports import PushReports
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.table import ApiCounters, CallTable
-from millstream_server.runtime.web.call import WebCall, WebContext
+from millstream_server.runtime.web.call import Translation, WebCall, WebContext
 from millstream_server.runtime.web.converter import ThreadedConverter
 from millstream_server.runtime.web.routes import HttpRoute
 
@@ -35,16 +38,22 @@ class PushServicer:
         self, request: PushStreamsRequest, caller: Caller
     ) -> PushStreamsResponse:
         """Store the lines of a push, and count them. Raises ServiceError."""
-        from millstream_server.logs.ingestion.loki.storing import store_push
-
-        response = await store_push(request, topic_of(request), caller, self._store, self._decoder)
+        topic = topic_of(request)
+        response = await self._store_push(request, topic, caller, self._store, self._decoder)
         self._reports.note_result(caller.address, response)
         return response
+
+    @cached_property
+    def _store_push(self) -> Callable[..., Awaitable[PushStreamsResponse]]:
+        from millstream_server.logs.ingestion.loki.storing import store_push
+
+        return store_push
 
 
 LOKI_PUSH_SERVICE = line_service_with(
     _METHOD, PushServicer.push_streams, api="push_streams", http_path=_PUSH_PATH
 )
+_METHOD_PATH = LOKI_PUSH_SERVICE.path(_METHOD)
 
 
 class LokiReceiver:
@@ -63,8 +72,11 @@ class LokiReceiver:
         """Store pushed lines."""
         table.add(LOKI_PUSH_SERVICE, PushServicer(store, self._decoder, self._reports), counters)
 
-    async def _post(self, context: WebContext) -> None:
+    def _post(self, context: WebContext) -> Awaitable[None]:
+        return WebCall(context, _METHOD_PATH, self._translation(context, self._reports)).run()
+
+    @cached_property
+    def _translation(self) -> Callable[[WebContext, PushReports], Translation]:
         from millstream_server.logs.ingestion.loki.http_endpoint import PushTranslation
 
-        translation = PushTranslation(context, self._reports)
-        await WebCall(context, LOKI_PUSH_SERVICE.path(_METHOD), translation).run()
+        return PushTranslation

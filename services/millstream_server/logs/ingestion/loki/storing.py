@@ -1,6 +1,6 @@
 """Stores the lines of a push."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import islice, repeat
 from operator import add, floordiv, mod
@@ -48,8 +48,11 @@ async def store_push(
     # The call holds the body three times: encoded, parsed, and as bytes.
     with store.writer(caller, 3 * len(body) + push.memory_bytes) as writer:
         # The table of calls has charged only the compressed size.
-        caller.account.charge(BYTES_IN, max(0, push.body_bytes - len(body)))
-        line_count = sum([await _write(writer, topic, stream) for stream in push.streams])
+        if caller.account.limited:
+            caller.account.charge(BYTES_IN, max(0, push.body_bytes - len(body)))
+        line_count = 0
+        for stream in push.streams:
+            line_count += await _write(writer, topic, stream)
         try:
             await writer.finish()
         except ServiceError as error:
@@ -86,10 +89,16 @@ async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
     return line_count
 
 
-def _steps(stream: PushStream) -> Iterator[EntryColumns]:
+def _steps(stream: PushStream) -> Iterable[EntryColumns]:
     columns = stream.columns
-    total = len(columns.lines)
     lines_max = min(_STEP_PARTS, 1 + _STEP_LABEL_BYTES // stream.labels.headers.size_bytes)
+    if len(columns.lines) <= lines_max and not any(columns.metadata):
+        return (columns,)
+    return _divided(columns, lines_max)
+
+
+def _divided(columns: EntryColumns, lines_max: int) -> Iterator[EntryColumns]:
+    total = len(columns.lines)
     at = 0
     while at < total:
         metadata = columns.metadata[at : at + lines_max]
