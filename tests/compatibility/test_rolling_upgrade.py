@@ -1,4 +1,4 @@
-"""A cluster of the released version is upgraded node by node while a client writes and searches."""
+"""A cluster of the released version is upgraded node by node while clients write and search."""
 
 import os
 import shlex
@@ -13,6 +13,7 @@ from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
 from tests.cluster.released import unpack_release
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
+from tests.compatibility.pushed_topic import PushedTopic
 from tests.compatibility.searched_topic import SearchedTopic
 from tests.waiting import wait_until
 
@@ -63,8 +64,9 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                 admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS)])
             starts = {TopicPartition(TOPIC, number): 0 for number in range(PARTITIONS)}
             assert versions.count_released(cluster) == len(plan.nodes)
-            # Earlier releases lack most kinds of search.
+            # Earlier releases lack Loki's API and most kinds of search.
             searched = SearchedTopic(cluster) if release == "0.4.0" else None
+            pushed = PushedTopic(cluster) if release == "0.4.0" else None
             load = Load(servers, 100)
             load.start()
             versions.upgrade()
@@ -73,6 +75,8 @@ def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
                     restart(cluster, node, keep_disk=True)
                     if searched is not None and node.role == "broker":
                         searched.check()
+                    if pushed is not None and node.role == "broker":
+                        pushed.check()
             finally:
                 load.stop()
             assert versions.count_released(cluster) == 0
