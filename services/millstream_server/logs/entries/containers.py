@@ -5,13 +5,17 @@ gets the header ``stream=stderr``.
 """
 
 import re
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator, Sequence
+from itertools import repeat
+from operator import contains
 from typing import NamedTuple
 
 from millstream_server.logs.line.layers import unwrap
 
 Headers = tuple[tuple[str, bytes], ...]
 _CRI = re.compile(r"[-+:.\dTZ]{20,40}+ std")
+_WRAPPER_STARTS = ('{"log"', "[pod/")
+_COMPOSE_BAR = " |"
 _DOCKER_FIELDS = {"log", "stream", "time", "attrs"}
 _STREAMS: dict[str, Headers] = {name: (("stream", name.encode()),) for name in ("stdout", "stderr")}
 _HEADERS_BYTES_MAX = 2048
@@ -32,7 +36,7 @@ class UnwrappedLine(NamedTuple):
 
 def container_line(text: str) -> UnwrappedLine | None:
     """Return the line inside a container's wrapper, or None if there is no such wrapper."""
-    if not (text.startswith(('{"log"', "[pod/")) or " |" in text or _CRI.match(text)):
+    if not (text.startswith(_WRAPPER_STARTS) or _COMPOSE_BAR in text or _CRI.match(text)):
         return None
     layer = unwrap(text)
     if layer is None or layer.inner is None:
@@ -59,6 +63,17 @@ def container_line(text: str) -> UnwrappedLine | None:
     return UnwrappedLine(
         stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial
     )
+
+
+def each_may_be_wrapped(texts: Sequence[str]) -> Iterator[bool]:
+    """Return False for each text that surely has no wrapper, with loops that run in C."""
+    signs = zip(
+        map(str.startswith, texts, repeat(_WRAPPER_STARTS)),
+        map(contains, texts, repeat(_COMPOSE_BAR)),
+        map(_CRI.match, texts),
+        strict=True,
+    )
+    return map(any, signs)
 
 
 def headers_bytes(headers: Headers) -> int:

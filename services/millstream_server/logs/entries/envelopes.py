@@ -10,6 +10,9 @@ The joined entry keeps the first envelope, and has both messages inside it.
 
 import json
 import re
+from collections.abc import Iterator, Sequence
+from itertools import compress, repeat
+from operator import contains, or_
 from typing import NamedTuple
 
 from millstream_server.logs.line.layers import recognize
@@ -23,6 +26,7 @@ _SENDER_FIELDS = {
 _MESSAGE = re.compile(r'"MESSAGE" ?: ?"(?:[^"\\]++|\\.)*+(?=")')
 # rsyslog writes a tab as #011.
 _TAB = "#011"
+_PYTHON_HEADING = " call last):"
 _FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at ))")
 
 
@@ -45,7 +49,22 @@ class LineEnvelope(NamedTuple):
 
 def may_have_trace(text: str) -> bool:
     """Return False if no envelope in a text begins a stack trace. This is the fast path."""
-    return " call last):" in text or _FRAME.search(text) is not None
+    return _PYTHON_HEADING in text or _FRAME.search(text) is not None
+
+
+def each_may_have_trace(texts: Sequence[str]) -> Iterator[bool]:
+    """Like ``may_have_trace`` for each text, with loops that run in C."""
+    has_heading = map(contains, texts, repeat(_PYTHON_HEADING))
+    return map(or_, has_heading, map(bool, map(_FRAME.search, texts)))
+
+
+def has_enveloped_trace(text: str) -> bool:
+    """Return False if no line of a text begins a stack trace within an envelope."""
+    if not may_have_trace(text):
+        return False
+    lines = text.split("\n")
+    suspects = compress(lines, each_may_have_trace(lines))
+    return any(envelope_of(line.strip("\ufeff\r")) for line in suspects if line[:4] != "\tat ")
 
 
 def envelope_of(text: str) -> LineEnvelope | None:

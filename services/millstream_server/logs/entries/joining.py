@@ -8,7 +8,10 @@ stay joined only if a frame follows them.
 """
 
 import re
+from collections.abc import Sequence
 from enum import Enum, auto
+from itertools import repeat
+from operator import contains, not_, or_
 
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.logs.line.formats.level_names import RANKS
@@ -82,6 +85,11 @@ _NODE_ERROR = re.compile(r"\w*Error\b")
 _SLOW_QUERY = "# Time: "
 # MariaDB omits the time if it is that of the previous query.
 _SLOW_QUERY_USER = "# User@Host: "
+# The line of PostgreSQL that continues another has this after its label, such as DETAIL.
+_POSTGRESQL_PART = ":  "
+_PYTHON_HEADING = " call last):"
+# A line with a time that begins like this is an event.
+_EVENT_START = re.compile(r"[{0-9]")
 # Matches every line that starts a trace or that may continue an ordinary line.
 _ANY_SIGN = re.compile(
     "|".join(
@@ -263,7 +271,7 @@ class LineJoiner:
 
 def surely_starts_entry(text: str) -> bool:
     """Return True if a line that has a time cannot continue an entry. This is the fast path."""
-    return (text[0] == "{" or text[0].isdigit()) and ":  " not in text
+    return (text[0] == "{" or text[0].isdigit()) and _POSTGRESQL_PART not in text
 
 
 def are_unrelated(only_line: str, text: str) -> bool:
@@ -271,11 +279,29 @@ def are_unrelated(only_line: str, text: str) -> bool:
     return not (
         _ANY_SIGN.match(text, 0, _EXAMINED_CHARS)
         or _ANY_SIGN.match(only_line, 0, _EXAMINED_CHARS)
-        or ":  " in text
+        or _POSTGRESQL_PART in text
         or "\t" in only_line
-        or " call last):" in text
-        or " call last):" in only_line
+        or _PYTHON_HEADING in text
+        or _PYTHON_HEADING in only_line
     )
+
+
+def each_follows_single_line(texts: Sequence[str], times: Sequence[int | None]) -> list[bool]:
+    """Return True for each line that begins an entry if the line before it is a whole entry. This
+    applies both fast paths, with loops that run in C."""
+    lacks_part = list(map(not_, map(contains, texts, repeat(_POSTGRESQL_PART))))
+    starts = list(map(all, zip(times, map(_EVENT_START.match, texts), lacks_part, strict=True)))
+    if all(starts):
+        return starts
+    signs = map(_ANY_SIGN.match, texts, repeat(0), repeat(_EXAMINED_CHARS))
+    headings = map(contains, texts, repeat(_PYTHON_HEADING))
+    lacks_sign = list(map(not_, map(any, zip(signs, headings, strict=True))))
+    lacks_tab = list(map(not_, map(contains, texts, repeat("\t"))))
+    # The last two columns describe the line before.
+    conditions = zip(
+        lacks_sign, lacks_part, [False, *lacks_sign], [False, *lacks_tab], strict=False
+    )
+    return list(map(or_, starts, map(all, conditions)))
 
 
 def is_trace_line(text: str) -> bool:

@@ -1,5 +1,8 @@
 """Splits bytes into decoded lines, and knows the offset of each."""
 
+from itertools import accumulate, repeat
+from operator import add
+
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.line.split_lines import SPLIT_HEADER_BYTES, split_point
@@ -63,16 +66,16 @@ class LineSplitter:
         width = len(separator)
         data = bytes(self._held)
         rows = data.split(separator)[:-1] if width == 1 else _split_aligned(data, separator)
-        lines = []
-        offset = self.offset
-        for row in rows:
-            lines.append(
-                (offset, self._decode(row, offset, encoding).lstrip(_PADDING).rstrip("\r"))
-            )
-            offset += len(row) + width
-        del self._held[: offset - self.offset]
-        self.offset = offset
-        return lines
+        offsets = list(accumulate(map(add, map(len, rows), repeat(width)), initial=self.offset))
+        try:
+            decoded = list(map(bytes.decode, rows, repeat(encoding)))
+        except UnicodeDecodeError:
+            decoded = list(map(self._decode, rows, offsets, repeat(encoding)))
+        texts = map(str.rstrip, map(str.lstrip, decoded, repeat(_PADDING)), repeat("\r"))
+        end = offsets.pop()
+        del self._held[: end - self.offset]
+        self.offset = end
+        return list(zip(offsets, texts, strict=True))
 
     def _decode(self, row: bytes, offset: int, encoding: str) -> str:
         try:

@@ -11,27 +11,37 @@ four lines of a container's log become two entries, each with the header ``strea
 ``lines`` splits and decodes the bytes, ``containers`` and ``envelopes`` remove the wrappers,
 ``joining`` decides which lines belong together, and ``timeline`` supplies the timestamps. Only the
 next line shows that an entry is complete, so the reader holds the last entry of each stream.
+
+Most lines are whole entries. Loops that run in C find the *runs* of such lines, which then stay
+together as columns. Only the other lines, and the two ends of a run, are examined one by one.
 """
 
 from collections import deque
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from datetime import UTC, tzinfo
-from itertools import islice
-from operator import itemgetter
+from itertools import islice, repeat
+from operator import itemgetter, le, not_
 from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
     Headers,
     UnwrappedLine,
     container_line,
+    each_may_be_wrapped,
     headers_bytes,
 )
 from millstream_server.logs.entries.cut_lines import ContainerLine, CutLineAssembler
 from millstream_server.logs.entries.encodings import decode_keeping_invalid_bytes
-from millstream_server.logs.entries.envelopes import LineEnvelope, envelope_of, may_have_trace
+from millstream_server.logs.entries.envelopes import (
+    LineEnvelope,
+    each_may_have_trace,
+    envelope_of,
+    may_have_trace,
+)
 from millstream_server.logs.entries.joining import (
     LineJoiner,
     are_unrelated,
+    each_follows_single_line,
     is_trace_line,
     surely_starts_entry,
 )
@@ -50,6 +60,8 @@ _DELAY_BYTES_MAX = 4 * 1024 * 1024
 _BLANK_LINES_MAX = 5
 # The stack traces of this many senders may be interleaved.
 _TRACES_MAX = 8
+# For fewer lines, setting up columns costs more than it saves.
+_BULK_LINES_MIN = 12
 # In ``open_split_ids``, this stands for the source's own lines, as opposed to a container's.
 _NO_STREAM = ""
 
@@ -102,6 +114,30 @@ class _EntryDraft:
         self.lines = [envelope.message]
 
 
+class _EntryRun(NamedTuple):
+    """Consecutive lines that are complete entries, and have not been returned yet."""
+
+    offsets: Sequence[int]
+    texts: Sequence[str]
+    times_ms: Sequence[int | None]
+    arrived_ms: int
+
+    @property
+    def offset(self) -> int:
+        return self.offsets[0]
+
+    def drafts(self) -> list[_EntryDraft]:
+        """Return a draft for each line."""
+        arrivals = repeat(self.arrived_ms)
+        return list(map(_EntryDraft, self.offsets, self.texts, self.times_ms, arrivals))
+
+    def entries(self, times_ms: Sequence[int]) -> Iterable[TextEntry]:
+        """Return the entries, given their completed times."""
+        values = map(str.encode, self.texts, repeat("utf-8"), repeat("replace"))
+        # The constructor of a named tuple is written in Python.
+        return map(tuple.__new__, repeat(TextEntry), zip(values, times_ms, repeat(())))
+
+
 class EntryReader:
     """Splits, decodes, unwraps and joins lines. It drops blank lines between entries, and splits
     an entry that exceeds ``entry_bytes_max`` into several.
@@ -139,7 +175,7 @@ class EntryReader:
         self.cut_lines = CutLineAssembler(self._ids, continued)
         self._timeline = SourceTimeline(zone, day_first)
         self._splits = 0
-        self._drafts: deque[_EntryDraft] = deque()
+        self._drafts: deque[_EntryDraft | _EntryRun] = deque()
         # By stream, the draft that may continue.
         self._open: dict[Hashable, _EntryDraft] = {}
         # The senders of envelopes that are writing a stack trace.
@@ -196,20 +232,59 @@ class EntryReader:
             del split_ids[offset]
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
-        portion = "\n".join(map(itemgetter(1), lines))
+        offsets = list(map(itemgetter(0), lines))
+        texts = list(map(itemgetter(1), lines))
+        portion = "\n".join(texts)
         self._timeline.preview(portion, now_ms)
         has_traces = bool(self._traces) or may_have_trace(portion)
-        read_time = self._timeline.read
-        split_ids = self._splitter.split_ids
-        for offset, text in lines:
-            draft = _EntryDraft(offset, text, read_time(text, now_ms), now_ms)
-            if split_ids:
-                draft.split_id = split_ids.get(offset, "")
-            if wrapped := container_line(text):
-                self._add_wrapped(draft, wrapped)
-            elif not (has_traces and self._add_enveloped(draft)):
-                self._add(draft)
+        if len(texts) < _BULK_LINES_MIN or self._splitter.split_ids:
+            times = list(map(self._timeline.read, texts, repeat(now_ms)))
+            extends_run = [False] * (len(texts) + 1)
+        else:
+            times = self._timeline.read_all(texts, now_ms)
+            extends_run = [*self._each_extends_run(texts, times, has_traces), False]
+        index = 0
+        while index < len(texts):
+            draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
+            self._add_line(draft, has_traces)
+            index += 1
+            if extends_run[index] and self._is_single_line(draft):
+                # The last line of a run may continue, so it becomes a draft.
+                run = slice(index, extends_run.index(False, index) - 1)
+                if run.stop > run.start:
+                    del self._open[None]
+                    self._drafts.append(_EntryRun(offsets[run], texts[run], times[run], now_ms))
+                    index = run.stop
         self._splitter.invalid_lines.clear()
+
+    def _each_extends_run(
+        self, texts: Sequence[str], times: Sequence[int | None], has_traces: bool
+    ) -> Iterable[bool]:
+        """Return True for each line that begins a plain entry if it follows a whole entry."""
+        is_bare = list(map(not_, each_may_be_wrapped(texts)))
+        if not any(is_bare):
+            return is_bare
+        conditions: list[Iterable[object]] = [
+            is_bare,
+            each_follows_single_line(texts, times),
+            map(str.strip, texts),
+            # A character takes up to four bytes, and an entry of half the limit may need pieces.
+            map(le, map(len, texts), repeat(self._bytes_max // 8)),
+        ]
+        if has_traces:
+            conditions.append(map(not_, each_may_have_trace(texts)))
+        return map(all, zip(*conditions, strict=True))
+
+    def _is_single_line(self, draft: _EntryDraft) -> bool:
+        """Return True if a line that was just added is a whole entry so far, and has no wrapper."""
+        return self._open.get(None) is draft and len(draft.lines) == 1 and not self._traces
+
+    def _add_line(self, draft: _EntryDraft, has_traces: bool) -> None:
+        draft.split_id = self._splitter.split_ids.get(draft.offset, "")
+        if wrapped := container_line(draft.lines[0]):
+            self._add_wrapped(draft, wrapped)
+        elif not (has_traces and self._add_enveloped(draft)):
+            self._add(draft)
 
     def _add_enveloped(self, line: _EntryDraft) -> bool:
         """Add a line of syslog or the journal if its sender is writing a stack trace."""
@@ -244,7 +319,12 @@ class EntryReader:
 
     def _reopen_last_line(self, sender: Hashable, line: _EntryDraft) -> None:
         """Let a stack trace join the sender's last line, if that is still held."""
-        for draft in islice(reversed(self._drafts), _TRACES_MAX):
+        last: list[_EntryDraft] = []
+        while self._drafts and len(last) < _TRACES_MAX:
+            held = self._drafts.pop()
+            last[:0] = held.drafts() if isinstance(held, _EntryRun) else [held]
+        self._drafts += last
+        for draft in reversed(last[-_TRACES_MAX:]):
             envelope = draft.envelope or envelope_of(draft.lines[0])
             if envelope and envelope.sender == sender:
                 is_plain = draft.stream is None or draft.envelope
@@ -316,10 +396,34 @@ class EntryReader:
         return self._timeline.states_time(draft.lines[0], draft.arrived_ms)
 
     def _take(self, now_ms: int) -> list[TextEntry]:
+        taken = self._take_complete(now_ms)
+        if not taken:
+            return []
+        times = iter(self._completed_times(taken))
+        entries: list[TextEntry] = []
+        for draft in taken:
+            if isinstance(draft, _EntryRun):
+                entries += draft.entries(list(islice(times, len(draft.texts))))
+                continue
+            if draft.envelope:
+                draft.lines = [draft.envelope.extended(draft.lines[1:])]
+            value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
+            entry = TextEntry(value, next(times), draft.headers)
+            if len(value) > self._bytes_max // 2 or draft.split_id:
+                entries += self._pieces(entry, draft)
+            else:
+                entries.append(entry)
+        return entries
+
+    def _take_complete(self, now_ms: int) -> list[_EntryDraft | _EntryRun]:
+        """Remove the drafts before the first one that may still continue."""
         drafts = self._drafts
-        taken = []
+        taken: list[_EntryDraft | _EntryRun] = []
         while drafts:
             draft = drafts[0]
+            if isinstance(draft, _EntryRun):
+                taken.append(drafts.popleft())
+                continue
             if self._open.get(draft.stream) is draft:
                 is_late = len(drafts) > 1 and now_ms - draft.arrived_ms > _DELAY_MS_MAX
                 if not is_late and self._splitter.offset - draft.offset <= _DELAY_BYTES_MAX:
@@ -329,23 +433,20 @@ class EntryReader:
             if draft.tentative:
                 del draft.lines[-len(draft.tentative) :]
                 taken += draft.tentative
-        if not taken:
-            return []
-        stated = [draft.time_ms for draft in taken]
+        return taken
+
+    def _completed_times(self, taken: list[_EntryDraft | _EntryRun]) -> list[int]:
+        """Return the timestamp of each entry."""
+        stated: list[int | None] = []
+        arrivals: list[int] = []
+        for draft in taken:
+            own = draft.times_ms if isinstance(draft, _EntryRun) else [draft.time_ms]
+            stated += own
+            arrivals += [draft.arrived_ms] * len(own)
         self.timed_count += len(stated) - stated.count(None)
-        following_ms = drafts[0].time_ms if drafts else None
-        arrivals = [draft.arrived_ms for draft in taken]
-        times = self._timeline.complete(stated, arrivals, following_ms)
-        entries = []
-        for draft, time_ms in zip(taken, times, strict=True):
-            if draft.envelope:
-                draft.lines = [draft.envelope.extended(draft.lines[1:])]
-            value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
-            if len(value) > self._bytes_max // 2 or draft.split_id:
-                entries += self._pieces(TextEntry(value, time_ms, draft.headers), draft)
-            else:
-                entries.append(TextEntry(value, time_ms, draft.headers))
-        return entries
+        following = self._drafts[0] if self._drafts else None
+        following_ms = following.time_ms if isinstance(following, _EntryDraft) else None
+        return self._timeline.complete(stated, arrivals, following_ms)
 
     def _pieces(self, entry: TextEntry, draft: _EntryDraft) -> list[TextEntry]:
         """Split an entry if it is too large. A draft with an id is already a piece of a line."""

@@ -5,14 +5,20 @@ both arrived together. When daylight saving time ends, the local time 02:10 occu
 with that time belongs to the second pass if it follows a line of 02:55.
 """
 
+from collections.abc import Sequence
 from datetime import datetime, timezone, tzinfo
+from itertools import compress, count, groupby, repeat
+from operator import floordiv, is_, not_
+from typing import cast
 
 from millstream_server.logs.entries.day_order import is_day_first
+from millstream_server.logs.entries.time_columns import usual_times_ms
 from millstream_server.logs.line.line_time import line_time_ns, unformatted_time_ns
 
 _NS_PER_MS = 1_000_000
+_MINUTE_MS = 60_000
 # The year 2200. A later time is a misread number.
-_TIME_MS_MAX = 7_258_118_400_000
+_TIMES_MS = range(1, 7_258_118_400_000)
 # An entry without a time gets that of the previous entry, if both arrived within this period.
 _INHERITANCE_MS = 2000
 # Concurrent writers disorder lines by less than this, and the end of DST by more.
@@ -52,14 +58,11 @@ class SourceTimeline:
         if time_ns is None:
             return None
         time_ms = time_ns // _NS_PER_MS
-        if not 0 < time_ms < _TIME_MS_MAX:
+        if time_ms not in _TIMES_MS:
             return None
-        if time_ms // 60_000 != self._minute:
-            self._minute = time_ms // 60_000
-            local = datetime.fromtimestamp(self._minute * 60, self._zone)
-            offset = local.replace(fold=1).utcoffset()
-            is_repeated = offset != local.utcoffset()
-            self._repeated_zone = timezone(offset) if is_repeated and offset is not None else None
+        if time_ms // _MINUTE_MS != self._minute:
+            self._minute = time_ms // _MINUTE_MS
+            self._repeated_zone = self._second_pass_zone(self._minute)
         if self._repeated_zone is not None:
             later_ns = line_time_ns(text, self._repeated_zone, now_ns, self._day_first) or time_ns
             later_ms = later_ns // _NS_PER_MS
@@ -69,6 +72,34 @@ class SourceTimeline:
                 time_ms = later_ms
         self._read_ms = time_ms
         return time_ms
+
+    def read_all(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
+        """Like ``read`` for each line. Only the lines without a usual time are read one by one."""
+        usual_ms = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        is_usual = list(map(_TIMES_MS.__contains__, usual_ms))
+        if not isinstance(self._zone, timezone):
+            minutes = set(map(floordiv, compress(usual_ms, is_usual), repeat(_MINUTE_MS)))
+            if any(map(self._second_pass_zone, minutes)):
+                return list(map(self.read, texts, repeat(now_ms)))
+        times: list[int | None] = [*usual_ms]
+        for index in compress(count(), map(not_, is_usual)):
+            if index and is_usual[index - 1]:
+                self._note_usual(usual_ms[index - 1])
+            times[index] = self.read(texts[index], now_ms)
+        if is_usual[-1]:
+            self._note_usual(usual_ms[-1])
+        return times
+
+    def _note_usual(self, time_ms: int) -> None:
+        self._has_format = True
+        self._read_ms = time_ms
+
+    def _second_pass_zone(self, minute: int) -> tzinfo | None:
+        """Return the zone of the second pass, if the clock passes through a minute twice."""
+        local = datetime.fromtimestamp(minute * 60, self._zone)
+        offset = local.replace(fold=1).utcoffset()
+        is_repeated = offset != local.utcoffset()
+        return timezone(offset) if is_repeated and offset is not None else None
 
     def states_time(self, text: str, now_ms: int) -> bool:
         """Return True if a text has a time, without affecting the times of later lines."""
@@ -82,23 +113,26 @@ class SourceTimeline:
         completed: list[int] = []
         # These entries have their time of arrival, unless the next stated time is earlier.
         guessed = 0
-        for time_ms, arrived_ms in zip(times, arrivals, strict=True):
-            if time_ms is not None:
-                self._last_ms = time_ms
-                self._last_arrived_ms = arrived_ms
-                if guessed:
-                    _limit_last(completed, guessed, time_ms)
-                    guessed = 0
-            elif arrived_ms - self._last_arrived_ms < _INHERITANCE_MS:
-                time_ms = self._last_ms
-            else:
-                time_ms = arrived_ms
-                guessed += 1
-            completed.append(time_ms)
+        for are_missing, group in groupby(map(is_, times, repeat(None))):
+            start = len(completed)
+            end = start + len(list(group))
+            if are_missing:
+                for arrived_ms in arrivals[start:end]:
+                    inherits = arrived_ms - self._last_arrived_ms < _INHERITANCE_MS
+                    completed.append(self._last_ms if inherits else arrived_ms)
+                    guessed += not inherits
+                continue
+            stated = cast("list[int]", times[start:end])
+            if guessed:
+                _limit_last(completed, guessed, stated[0])
+                guessed = 0
+            completed += stated
+            self._last_ms = stated[-1]
+            self._last_arrived_ms = arrivals[end - 1]
         if guessed and following_ms is not None:
             _limit_last(completed, guessed, following_ms)
         return completed
 
 
-def _limit_last(times: list[int], count: int, limit_ms: int) -> None:
-    times[-count:] = [min(time_ms, limit_ms) for time_ms in times[-count:]]
+def _limit_last(times: list[int], last_count: int, limit_ms: int) -> None:
+    times[-last_count:] = map(min, times[-last_count:], repeat(limit_ms))

@@ -1,6 +1,5 @@
 """Serves `WriteLines`, with the same conversion of text to entries as ``millstream ship``."""
 
-from collections.abc import Iterator
 from datetime import tzinfo
 from itertools import groupby
 from operator import attrgetter
@@ -15,14 +14,13 @@ from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader, 
 from millstream_server.logs.ingestion.line_service import topic_of
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.ingestion.text.json_array import may_be_array
+from millstream_server.logs.ingestion.text.slices import entries_by_slice
 from millstream_server.logs.ingestion.writer import LineSource, LineStore, LineTarget, LineWriter
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.runtime.web.converter import ThreadedConverter
 
-# The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
-_SLICE_BYTES = 2 * 1024
 # Each call of the writer has a fixed cost, so entries wait until one of these limits is reached.
 _GROUP_ENTRIES = 256
 _GROUP_SLICES = 32
@@ -87,7 +85,7 @@ class _RunningUpload:
         reader = EntryReader(zone, entry_bytes_max)
         count = 0
         waiting: list[TextEntry] = []
-        for number, entries in enumerate(_entries_by_slice(reader, text, now_ms), 1):
+        for number, entries in enumerate(entries_by_slice(reader, text, now_ms), 1):
             count += len(entries)
             waiting += entries
             if len(waiting) >= _GROUP_ENTRIES or number % _GROUP_SLICES == 0:
@@ -115,11 +113,3 @@ class _RunningUpload:
         if isinstance(target, ServiceError):
             raise target
         return target
-
-
-def _entries_by_slice(
-    reader: EntryReader, text: bytearray, now_ms: int
-) -> Iterator[list[TextEntry]]:
-    for start in range(0, len(text), _SLICE_BYTES):
-        yield reader.feed(bytes(text[start : start + _SLICE_BYTES]), now_ms)
-    yield reader.finish(now_ms)

@@ -1,0 +1,121 @@
+"""Lines that are read in bulk become the same entries as lines that are read one by one."""
+
+import sys
+from datetime import UTC
+from random import Random
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from millstream_server.logs.entries import reader
+from millstream_server.logs.entries.reader import EntryReader
+from millstream_server.logs.ingestion.text import slices
+from millstream_server.logs.line.formats.table import FORMATS
+from tests.unit.millstream_server.logs.entries import test_reader as examples
+
+NOW_MS = examples.ms("2026-11-01T00:00:00Z")
+# Berlin's clocks pass through 02:00 to 03:00 twice on this day.
+TIMES = [
+    "2026-10-25 0{hour}:{minute}:{second},{fraction}",
+    "2026-10-25T0{hour}:{minute}:{second}.{fraction}Z",
+    "2026-10-25 0{hour}:{minute}:{second}:{fraction}",
+    "2026-13-25 0{hour}:{minute}:{second}",
+    "1969-12-31 23:59:{second}",
+    "Oct 25 0{hour}:{minute}:{second}",
+    "Oct 25, 2026 {hour}:{minute}:{second} PM",
+    "25/Oct/2026:0{hour}:{minute}:{second} +0200",
+    "{hour}/10/2026 01:{minute}:{second}",
+    "17929{minute}{second}{hour}",
+]
+LINES = [
+    "{time} INFO paid",
+    "[{time}] ERROR café",
+    "<11>{time} web cart[7]: paid",
+    "{time} web cart[7]: ERROR no stock",
+    '{{"ts": "", "time": "{time}", "msg": "paid"}}',
+    '{{"time": "soon", "@t": "{time}"}}',
+    '{{"time": ["{time}"], "cut',
+    "level=info time={time}",
+    "paid at {time}",
+    "paid",
+]
+ODD_LINES = [
+    *(entry for entries in examples.ENTRIES.values() for entry in entries),
+    *(sample.text for row in FORMATS for sample in row.samples),
+    *examples.EVENTS,
+    *("", " ", "\t", "x" * 300, "\udcff", "\ufeffa\r", "Started at 2026-10-25 01:00:00"),
+    "\n".join(examples.syslog(line, 7) for line in [examples.ERROR, *examples.PYTHON.split("\n")]),
+    "Oct 25 02:00:00 web cart[7]: #011at shop.Cart.pay(Cart.java:3)",
+    examples.cri("paid", "stdout"),
+    examples.docker("pa", "stderr", partial=True),
+]
+
+
+def random_source(chance):
+    oddness = chance.choice([0, 0.02, 0.1, 0.5])
+    lines = chance.sample(LINES, chance.choice([1, 1, 3]))
+    times = chance.sample(TIMES, chance.choice([1, 1, 3]))
+    hours = chance.choice(["1", "12", "34"])
+
+    def line():
+        if chance.random() < oddness:
+            return chance.choice(ODD_LINES)
+        time = chance.choice(times).format(
+            hour=chance.choice(hours),
+            minute=chance.choice(["00", "59"]),
+            second=chance.choice(["00", "01", "59"]),
+            fraction=chance.randrange(10 ** chance.randint(1, 9)),
+        )
+        return chance.choice(lines).format(time=time)
+
+    return "\n".join(line() for _ in range(120)).encode(errors="surrogateescape")
+
+
+def steps_of(data, seed):
+    """Return the entries and the reader's state after each portion."""
+    chance = Random(seed)
+    zone = chance.choice([UTC, ZoneInfo("Europe/Berlin")])
+    source = EntryReader(zone, chance.choice([400, 10**5]), split_seed="seed")
+    size = chance.choice([1_500, 10**6])
+    steps = []
+    now_ms = NOW_MS
+    for start in range(0, len(data), size):
+        now_ms += chance.choice([0, 3_000])
+        entries = source.feed(data[start : start + size], now_ms)
+        steps.append((entries, source.position, source.timed_count, source.splits))
+    return [*steps, source.finish(now_ms)]
+
+
+def test_runs_of_lines_have_the_entries_of_single_lines(monkeypatch):
+    sources = {seed: random_source(Random(seed)) for seed in range(60)}
+    in_bulk = {seed: steps_of(data, seed) for seed, data in sources.items()}
+    monkeypatch.setattr(reader, "_BULK_LINES_MIN", sys.maxsize)
+    for seed, data in sources.items():
+        assert in_bulk[seed] == steps_of(data, seed), seed
+
+
+def test_merging_the_slices_of_an_upload_changes_no_entry(monkeypatch):
+    def entries_of(data):
+        by_slice = slices.entries_by_slice(EntryReader(split_seed="seed"), data, NOW_MS)
+        return [entry for entries in by_slice for entry in entries]
+
+    sources = [random_source(Random(seed)) for seed in range(25)]
+    monkeypatch.setattr(slices, "_SLICE_BYTES", 200)
+    monkeypatch.setattr(slices, "_MERGED_BYTES", 2_000)
+    merged = list(map(entries_of, sources))
+    monkeypatch.setattr(slices, "_MERGED_LINES_MAX", -1)
+    assert merged == list(map(entries_of, sources))
+
+
+@pytest.mark.parametrize("line", [examples.INFO, f'{{"time": "{examples.NOW}"}}'])
+def test_no_python_function_runs_once_per_line_of_a_usual_source(line):
+    def calls_for(line_count):
+        events = []
+        sys.setprofile(lambda frame, event, argument: events.append(event))
+        try:
+            assert len(examples.read(f"{line}\n".encode() * line_count)) == line_count
+        finally:
+            sys.setprofile(None)
+        return len(events)
+
+    assert calls_for(300) + 100 > calls_for(600)
