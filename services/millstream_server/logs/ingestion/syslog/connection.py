@@ -19,7 +19,7 @@ from millstream_server.logs.ingestion.syslog.framing import (
     NotSyslogError,
     SyslogFramer,
 )
-from millstream_server.logs.ingestion.syslog.intake import ReceivedMessage, SyslogIntake
+from millstream_server.logs.ingestion.syslog.intake import ReceivedMessages, SyslogIntake
 from millstream_server.logs.ingestion.syslog.tls_session import TlsSession
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.refused_peers import OnRefused
@@ -209,11 +209,12 @@ class SyslogConnection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
         await self._arrived.wait()
 
-    def _take(self) -> ReceivedMessage | None:
+    def _take(self, count_max: int, bytes_max: int) -> ReceivedMessages:
         framer = self._framer
         before = framer.oversized
-        text = framer.take()
+        texts = framer.take_many(count_max, bytes_max)
         if framer.oversized > before:
             reason = f"a message exceeds {MESSAGE_BYTES_MAX} bytes"
-            self._intake.reports.note_drop("too_large", client_host(self._peer), 1, reason)
-        return None if text is None else (text, self._arrival_ms)
+            count = framer.oversized - before
+            self._intake.reports.note_drop("too_large", client_host(self._peer), count, reason)
+        return texts, [self._arrival_ms] * len(texts)

@@ -10,9 +10,14 @@ inputs is the message ``<11>no stock``::
 """
 
 import re
+from itertools import repeat, takewhile
+from operator import eq, not_
 
 MESSAGE_BYTES_MAX = 128 * 1024
-
+#: Many senders also put these at the end of datagrams and counted frames.
+TERMINATORS = b"\r\n\0"
+# If fewer messages can be split off in bulk, the next ones are taken one at a time.
+_BULK_MESSAGES_MIN = 16
 _OCTET_COUNT = re.compile(rb"([1-9]\d{0,8}) (?=<\d{1,3}>)")
 _LINE_END = re.compile(rb"[\n\0]")
 # The second form keeps a stray NUL from joining all further messages of another kind of sender.
@@ -30,11 +35,6 @@ _OTHER_PROTOCOLS = (
 
 class NotSyslogError(Exception):
     """The connection uses another protocol."""
-
-
-def trimmed(message: bytes) -> bytes:
-    """Remove the terminators, which many senders also put into datagrams and counted frames."""
-    return message.rstrip(b"\r\n\0")
 
 
 class SyslogFramer:
@@ -85,6 +85,46 @@ class SyslogFramer:
             return self._take_counted(counted.end(), int(counted[1]))
         return self._take_terminated()
 
+    def take_many(self, count_max: int, bytes_max: int) -> list[bytes]:
+        """Return the results of several calls of ``take``. There are at most ``count_max``, and
+        all but one have at most ``bytes_max`` bytes together."""
+        messages: list[bytes] = []
+        while len(messages) < min(count_max, _BULK_MESSAGES_MIN) and bytes_max > 0:
+            message = self.take()
+            if message is None:
+                break
+            is_first = not messages
+            messages.append(message)
+            bytes_max -= len(message)
+            if is_first and count_max > 1 and bytes_max > 0 and not self._skipped_bytes:
+                messages += self._split_off(count_max - 1, bytes_max)
+                bytes_max -= sum(map(len, messages[1:]))
+        return messages
+
+    def _split_off(self, count_max: int, bytes_max: int) -> list[bytes]:
+        """Remove the complete messages that have the same framing as the next one, with loops that
+        run in C."""
+        data = bytes(self._buffer[: min(bytes_max, self._bytes_max)])
+        if _OCTET_COUNT.match(data):
+            # A message may contain text that looks like a count, so each length is verified.
+            parts = _OCTET_COUNT.split(data, count_max + 1)
+            counts = parts[1::2]
+            messages = parts[2::2][:count_max]
+            are_usable = map(eq, map(int, counts), map(len, messages))
+        else:
+            counts = []
+            messages = self._split_terminated(data, count_max)[:-1]
+            are_usable = map(not_, map(_OCTET_COUNT.match, messages))
+        usable = sum(takewhile(bool, are_usable))
+        # Each message also has one byte after its count, or at its end.
+        del self._buffer[: usable + sum(map(len, counts[:usable] + messages[:usable]))]
+        return list(map(bytes.rstrip, messages[:usable], repeat(TERMINATORS)))
+
+    def _split_terminated(self, data: bytes, count_max: int) -> list[bytes]:
+        if self._terminator is _LINE_END:  # This is many times as fast as the pattern.
+            return data.replace(b"\0", b"\n").split(b"\n", count_max)
+        return self._terminator.split(data, count_max)
+
     def _take_counted(self, begin: int, size: int) -> bytes | None:
         if size > self._bytes_max:
             self.oversized += 1
@@ -113,7 +153,7 @@ class SyslogFramer:
 
     def _remove(self, begin: int, end: int) -> bytes:
         """Remove the bytes before ``end``, and return the message that starts at ``begin``."""
-        message = trimmed(bytes(self._buffer[begin:end]))
+        message = bytes(self._buffer[begin:end]).rstrip(TERMINATORS)
         del self._buffer[:end]
         self._searched = 0
         self._is_first = False

@@ -5,14 +5,15 @@ retry after an indeterminate error can duplicate a batch.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import tzinfo
-from itertools import groupby
+from itertools import compress, groupby
 from operator import attrgetter
 
 from millstream.transport.tracebacks import without_tracebacks
+from millstream_metadata.topics.topic_config import TimestampBounds
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.syslog.messages import SyslogRecord, convert
+from millstream_server.logs.ingestion.syslog.messages import SyslogRecord, convert_all
 from millstream_server.logs.ingestion.syslog.reports import SyslogReports
 from millstream_server.logs.ingestion.writer import LineSource, LineStore
 from millstream_server.runtime.rpc.access import Operation
@@ -22,17 +23,22 @@ from millstream_server.runtime.system.backoff import Backoff
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.security.serving.guard import Guard
 
-#: A message, and the wall time of its arrival in milliseconds.
-ReceivedMessage = tuple[bytes, int]
-#: Removes and returns the next message of a sender; None if there is none now.
-Take = Callable[[], ReceivedMessage | None]
+#: Messages, and the wall time at which each has arrived, in milliseconds.
+ReceivedMessages = tuple[Sequence[bytes], Sequence[int]]
+#: Removes and returns the next messages of a sender, or none if there are none now. It takes the
+#: largest number of messages, and a size that only the last of them may exceed.
+Take = Callable[[int, int], ReceivedMessages]
 
 # A batch fits into one portion of the writer, so that a retry repeats no successful write.
 _BATCH_BYTES = 256 * 1024
 # Covers the key, the header and the timestamp.
 _RECORD_OVERHEAD_BYTES = 160
+# The event loop cannot interrupt the conversion of this many messages.
+_STEP_MESSAGES = 128
+_STEP_BYTES = 32 * 1024
 _FIRST_RETRY_MS = 50
 _RETRY_MS_MAX = 1_000
+_value_of = attrgetter("value")
 
 
 class SyslogIntake:
@@ -81,11 +87,13 @@ class SyslogIntake:
             size = await self._fill(batch, take)
             if batch:
                 await self._wait_for_quotas(caller.account)
-                caller.account.charge_write(sum(len(record.value) for record in batch))
+                caller.account.charge_write(sum(map(len, map(_value_of, batch))))
                 await self._write_with_retries(caller, batch, size)
             return size > 0
         except asyncio.CancelledError:
-            count = len(batch) + sum(bool(text) for text, _ in iter(take, None))
+            count = len(batch)
+            while texts := take(_STEP_MESSAGES, _STEP_BYTES)[0]:
+                count += sum(map(bool, texts))
             reason = "the node stopped before it could store them"
             self.reports.note_drop("shutdown", caller.host, count, reason)
             raise
@@ -93,12 +101,17 @@ class SyslogIntake:
     async def _fill(self, batch: list[SyslogRecord], take: Take) -> int:
         """Fill a batch, and return the size that was taken, including that of empty messages."""
         size = 0
-        while size < self._batch_bytes and (message := take()) is not None:
-            size += _RECORD_OVERHEAD_BYTES
-            text, arrival_ms = message
-            if text:
-                batch.append(convert(text, arrival_ms, self._zone))
-                size += len(batch[-1].value)
+        while size < self._batch_bytes:
+            # Half of the free space is for the overhead, and half for the texts.
+            half_bytes = (self._batch_bytes - size + 1) // 2
+            count_max = min(_STEP_MESSAGES, 1 + half_bytes // _RECORD_OVERHEAD_BYTES)
+            texts, arrivals_ms = take(count_max, min(_STEP_BYTES, half_bytes))
+            if not texts:
+                break
+            present = list(filter(None, texts))
+            records = convert_all(present, list(compress(arrivals_ms, texts)), self._zone)
+            batch += records
+            size += len(texts) * _RECORD_OVERHEAD_BYTES + sum(map(len, map(_value_of, records)))
             if time_is_up():
                 await yield_time_slice()
         return size
@@ -142,11 +155,17 @@ class SyslogIntake:
                 values, times, _ = zip(*group, strict=True)
                 bounds = target.settings.timestamp_bounds
                 if bounds is not None:
-                    now_ms = self.now_ms()
-                    times = tuple(now_ms if bounds.violation(ms, now_ms) else ms for ms in times)
+                    times = _within(bounds, times, self.now_ms())
                 await writer.add_all(target, values, times)
             await writer.finish()
         self.reports.stored.inc(len(batch) - writer.rejected)
         error = writer.first_error
         if error is not None:
             self.reports.note_drop("rejected", caller.host, writer.rejected, error.message)
+
+
+def _within(bounds: TimestampBounds, times_ms: tuple[int, ...], now_ms: int) -> tuple[int, ...]:
+    """Replace the times that a topic would reject by the current time."""
+    if not (bounds.violation(min(times_ms), now_ms) or bounds.violation(max(times_ms), now_ms)):
+        return times_ms
+    return tuple(now_ms if bounds.violation(time_ms, now_ms) else time_ms for time_ms in times_ms)

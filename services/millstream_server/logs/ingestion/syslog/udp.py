@@ -6,15 +6,19 @@ sender has its own queue, so a flood or an offline partition does not block the 
 
 import asyncio
 import socket
+from bisect import bisect_left
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import accumulate, groupby, islice, repeat
+from operator import itemgetter
 from typing import Any
 
 from msgspec import Struct
 
-from millstream_server.logs.ingestion.syslog.framing import trimmed
-from millstream_server.logs.ingestion.syslog.intake import ReceivedMessage, SyslogIntake
+from millstream_server.logs.ingestion.syslog.framing import TERMINATORS
+from millstream_server.logs.ingestion.syslog.intake import ReceivedMessages, SyslogIntake
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.system.platform import dropped_datagrams
 from millstream_server.runtime.transport.client_tasks import start_client_task
@@ -23,6 +27,7 @@ from millstream_server.runtime.transport.peers import address_of
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
 _DATAGRAM_BYTES_MAX = 65_535
+_DATAGRAMS_PER_READ = 64
 # Linux silently limits this to net.core.rmem_max.
 _KERNEL_BUFFER_BYTES = 4 * 1024 * 1024
 # The approximate memory of the objects for a message, and of a sender's task and queue.
@@ -35,10 +40,26 @@ _KERNEL_COUNTER_MODULUS = 2**32
 class _SenderQueue(Struct):
     """The messages of one sender."""
 
-    messages: deque[ReceivedMessage]
+    #: Each message with the wall time of its arrival in milliseconds.
+    messages: deque[tuple[bytes, int]]
     #: The memory that the sender uses, and the part of it in the batch that is being written.
     held_bytes: int = 0
     taken_bytes: int = 0
+
+    def take(self, count_max: int, bytes_max: int) -> ReceivedMessages:
+        """Remove the next messages. Implements ``Take``."""
+        sizes = map(len, map(itemgetter(0), islice(self.messages, count_max)))
+        ends = list(accumulate(sizes))
+        if not ends:
+            return (), ()
+        count = min(len(ends), 1 + bisect_left(ends, bytes_max))
+        texts, arrivals_ms = zip(*map(deque.popleft, repeat(self.messages, count)), strict=True)
+        self.taken_bytes += _memory_bytes(texts)
+        return texts, arrivals_ms
+
+
+def _memory_bytes(texts: Sequence[bytes]) -> int:
+    return sum(map(len, texts)) + len(texts) * _MESSAGE_OVERHEAD_BYTES
 
 
 class UdpPort:
@@ -116,28 +137,35 @@ class UdpPort:
         return False
 
     def _receive(self, endpoint: socket.socket) -> bool:
-        """Read one datagram. Returns False if there was none."""
-        try:
-            data, address = endpoint.recvfrom(_DATAGRAM_BYTES_MAX)
-        except BlockingIOError:
-            return False
-        if text := trimmed(data):
-            self._enqueue(text, address)
-        return True
+        """Read some datagrams. Returns False if no more are waiting."""
+        datagrams: list[tuple[bytes, Any]] = []
+        with suppress(BlockingIOError):  # The list keeps the datagrams that were read before.
+            sizes = repeat(_DATAGRAM_BYTES_MAX, _DATAGRAMS_PER_READ)
+            datagrams.extend(map(endpoint.recvfrom, sizes))
+        for address, group in groupby(datagrams, itemgetter(1)):
+            trimmed = map(bytes.rstrip, map(itemgetter(0), group), repeat(TERMINATORS))
+            if texts := list(filter(None, trimmed)):
+                self._enqueue(texts, address)
+        return len(datagrams) == _DATAGRAMS_PER_READ
 
-    def _enqueue(self, text: bytes, address: tuple[Any, ...]) -> None:
+    def _enqueue(self, texts: list[bytes], address: tuple[Any, ...]) -> None:
         host = address[0]
         queue = self._queues.get(host) or _SenderQueue(deque())
         is_new = not queue.held_bytes
-        size = len(text) + _MESSAGE_OVERHEAD_BYTES + is_new * _SENDER_OVERHEAD_BYTES
+        size = _memory_bytes(texts) + is_new * _SENDER_OVERHEAD_BYTES
         # A sender may hold as much as remains free, which leaves space for the others.
-        if queue.held_bytes + size > self._buffer_bytes - self._held_bytes:
+        spare_bytes = self._buffer_bytes - self._held_bytes - queue.held_bytes - size
+        if len(texts) > 1 and spare_bytes < size:  # Each message also reduces the free space.
+            for text in texts:
+                self._enqueue([text], address)
+            return
+        if spare_bytes < 0:
             reason = (
                 "they arrive faster than they are stored: use TCP, or raise syslog.buffer.bytes"
             )
             self._intake.reports.note_drop("buffer_full", client_host(host), 1, reason)
             return
-        queue.messages.append((text, self._intake.now_ms()))
+        queue.messages.extend(zip(texts, repeat(self._intake.now_ms())))
         self._hold(queue, size)
         if is_new:
             self._queues[host] = queue
@@ -150,16 +178,9 @@ class UdpPort:
         self._held_bytes += size
 
     async def _drain(self, queue: _SenderQueue, address: tuple[Any, ...]) -> None:
-        def take() -> ReceivedMessage | None:
-            if not queue.messages:
-                return None
-            text, arrival_ms = queue.messages.popleft()
-            queue.taken_bytes += len(text) + _MESSAGE_OVERHEAD_BYTES
-            return text, arrival_ms
-
         try:
             caller = self._intake.caller_at(address_of(address))
-            while await self._intake.store_batch(caller, take):
+            while await self._intake.store_batch(caller, queue.take):
                 self._hold(queue, -queue.taken_bytes)
                 queue.taken_bytes = 0
         finally:

@@ -1,5 +1,7 @@
 """The messages that a TCP connection's bytes contain."""
 
+from random import Random
+
 import pytest
 
 from millstream_server.logs.ingestion.syslog.framing import NotSyslogError, SyslogFramer
@@ -48,3 +50,26 @@ def test_a_first_message_that_ends_with_nul_keeps_its_line_feeds():
 def test_another_protocol_is_rejected(data, hint):
     with pytest.raises(NotSyslogError, match=hint):
         split(data, 1)
+
+
+def test_many_messages_are_the_same_as_single_ones():
+    usual = [[b"<1>a\n"], [b"<1>a\n b\0"], [b"5 <2>c\n", b"4 <1>a"]]
+    odd = [b"\n", b"<1>a\r\n", b"5 <1>a7", b"11 <1>a 4 <1>b", b"12 apples\0", FULL + b"x\n"]
+    odd += [b"21 " + FULL + b"x", b"3 <1>abc\n"]
+    for seed in range(300):
+        chance = Random(seed)
+        frames = chance.choice(usual) * chance.choice([1, 30]) + odd
+        data = b"".join(chance.choices(frames, k=40))
+        size = chance.choice([7, 100, len(data)])
+        limits = chance.choice([1, 3, 50]), chance.choice([1, 9, 500])
+        framer = SyslogFramer(LIMIT)
+        messages = []
+        for begin in range(0, len(data) + size, size):
+            framer.feed(data[begin : begin + size])
+            if begin >= len(data):
+                framer.end()
+            while taken := framer.take_many(*limits):
+                assert len(taken) <= limits[0]
+                assert sum(map(len, taken[:-1])) <= limits[1]
+                messages += filter(None, taken)
+        assert (messages, framer.oversized) == split(data, size), seed

@@ -1,10 +1,13 @@
 """A record has its message's time only if that time is plausible."""
 
 from datetime import UTC, datetime, timedelta, timezone
+from itertools import repeat
+from random import Random
 
 import pytest
 
-from millstream_server.logs.ingestion.syslog.messages import convert
+from millstream_server.logs.ingestion.syslog.messages import convert, convert_all
+from millstream_server.logs.line.formats.table import FORMATS
 
 ARRIVAL_MS = int(datetime(2026, 1, 1, 0, 0, 10, tzinfo=UTC).timestamp() * 1000)
 WEST = timezone(timedelta(hours=-5))
@@ -27,3 +30,27 @@ WEST = timezone(timedelta(hours=-5))
 )
 def test_the_time_of_arrival_replaces_a_doubtful_time(message, zone, age_ms):
     assert ARRIVAL_MS - convert(message.encode(), ARRIVAL_MS, zone).timestamp_ms == age_ms
+
+
+@pytest.mark.parametrize("zone", [None, WEST])
+def test_many_messages_have_the_records_of_single_ones(zone):
+    times = ["-", "soon", "1767225600", "2026-01-01T00:00:07Z", "2025-12-31T23:59:01.25-00:30"]
+    times += ["Dec 31 19:00:03", "Dec 31 19:00:09.5", "Feb 30 19:00:00", "2026-01-01T00:01:11Z"]
+    templates = [
+        "<11>1 {} web app - - - café",
+        "<11>1 {} - app - - - no host",
+        '<11>1 {} - app - - [a host="web" time="2026-01-01T00:00:01Z"] pairs',
+        "<11>{} web app: paid",
+        "<11>{} app[7]: \udce9",
+        ' {{"log": "paid", "stream": "stdout", "time": "{}", "host": "web"}}',
+        "{} stdout F paid",
+    ]
+    texts = [template.format(time) for template in templates for time in times]
+    texts += [sample.text for row in FORMATS for sample in row.samples]
+    for seed in range(30):
+        chance = Random(seed)
+        messages = [text.encode(errors="surrogateescape") for text in chance.choices(texts, k=60)]
+        earliest_ms = ARRIVAL_MS - chance.choice([0, 5_000, 20_000])
+        arrivals_ms = [chance.randint(earliest_ms, ARRIVAL_MS) for _ in messages]
+        expected = list(map(convert, messages, arrivals_ms, repeat(zone)))
+        assert convert_all(messages, arrivals_ms, zone) == expected, seed
