@@ -1,8 +1,8 @@
 """Converts encoded log records to lines, on the event loop or in a worker. Does no I/O.
 
-Protobuf records are decoded to columns, and their lines are written from these. Records in JSON,
-and the records of a scope that needs a repair, are decoded one by one. The records of a small
-export are also written one by one.
+Records are decoded to columns, and their lines are written from these. The records of a scope that
+needs a repair, or has unusual JSON, are decoded one by one. The records of a small export are also
+written one by one.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +15,7 @@ from msgspec import Struct
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
-from millstream_server.logs.ingestion.otlp.json_records import usual_record
+from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
 from millstream_server.logs.ingestion.otlp.layout import records_in
 from millstream_server.logs.ingestion.otlp.line_columns import lines_of, times_or_observed_ns
 from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
@@ -64,17 +64,16 @@ class ConvertedRecords(Struct):
 def convert(piece: Sequence[ScopeRecords], are_json: bool) -> ConvertedRecords:
     """Convert records, and count those that are invalid."""
     result = ConvertedRecords()
-    if are_json:
-        messages = JsonMessages()
-        _add_one_by_one(piece, partial(_of_json, messages), result)
-        result.unknown_field = messages.warning
-    elif sum(records.count for records in piece) < _COLUMN_RECORDS_MIN:
-        _add_one_by_one(piece, _of_protobuf, result)
-    elif not _add_in_bulk(piece, result):
+    messages = JsonMessages()
+    read = partial(_of_json, messages) if are_json else _of_protobuf
+    if sum(records.count for records in piece) < _COLUMN_RECORDS_MIN:
+        _add_one_by_one(piece, read, result)
+    elif not _add_in_bulk(piece, are_json, result):
         # A record that needs a repair slows down only its own scope.
         for records in piece:
-            if records.count < _COLUMN_RECORDS_MIN or not _add_in_bulk([records], result):
-                _add_one_by_one([records], _of_protobuf, result)
+            if records.count < _COLUMN_RECORDS_MIN or not _add_in_bulk([records], are_json, result):
+                _add_one_by_one([records], read, result)
+    result.unknown_field = messages.warning
     return result
 
 
@@ -89,7 +88,7 @@ def convert_if_cheap(
     except DecodeError:
         return None
     result = ConvertedRecords()
-    return result if _add_in_bulk(piece, result) else None
+    return result if _add_in_bulk(piece, False, result) else None
 
 
 def _joined(piece: Sequence[ScopeRecords]) -> bytes:
@@ -97,11 +96,14 @@ def _joined(piece: Sequence[ScopeRecords]) -> bytes:
     return b"".join([records.encoded for records in piece])
 
 
-def _add_in_bulk(piece: Sequence[ScopeRecords], result: ConvertedRecords) -> bool:
-    """Add the lines of Protobuf records. Returns False, and adds nothing, if any is invalid."""
+def _add_in_bulk(piece: Sequence[ScopeRecords], are_json: bool, result: ConvertedRecords) -> bool:
+    """Add the lines of records. Returns False, and adds nothing, if any is invalid or unusual."""
+    joined = _joined(piece)
     try:
-        columns = record_columns(_joined(piece))
+        columns = usual_columns(records_in(joined)) if are_json else record_columns(joined)
     except DecodeError:
+        return False
+    if columns is None:
         return False
     _add_columns(piece, columns, [records.count for records in piece], result)
     return True

@@ -9,20 +9,23 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
+import msgspec
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, RUN_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_to_wire import (
     UnknownField,
     delimited,
 )
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.otlp.message_views import ScopeOutline
 
 # The repeated fields that lead from the request to a log record.
 _NESTING = ("resource_logs", "scope_logs", "log_records")
 _SHARED = ("resource", "scope")
+_split_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 class WithJsonRecords(bytes):
@@ -93,7 +96,8 @@ class JsonExport:
         for name in cursor.names():
             field = fields.get(name)
             if field is not None and field.name in _NESTING:
-                count += self._add_members(cursor, field, out)
+                add = self._add_records if field.name == _NESTING[-1] else self._add_groups
+                count += add(cursor, field, out)
                 has_members = True
             elif field is not None and field.name in _SHARED:
                 valid &= self._add_message(cursor.value(), field, out)
@@ -110,28 +114,41 @@ class JsonExport:
         self.rejected += count
         return bytearray(), 0
 
-    def _add_members(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
+    def _add_groups(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
         count = 0
-        are_records = field.name == _NESTING[-1]
         for _ in cursor.elements():
-            if self._is_abandoned():
-                raise ServiceError(Reason.UNAVAILABLE, "the sender has disconnected")
-            self._members += 1
-            if self._members > EXPORT_RECORDS_MAX:
-                raise ServiceError(
-                    Reason.REQUEST_TOO_LARGE,
-                    f"an export in JSON may have at most {EXPORT_RECORDS_MAX} records, scopes and "
-                    "resources: send smaller batches",
-                )
-            if not are_records:
-                member, records = self._group(cursor, field.message_type)
-                out += delimited(field.number, member)
-                count += records
-            elif self._add_message(cursor.value(), field, out):
+            self._count_members(1)
+            member, records = self._group(cursor, field.message_type)
+            out += delimited(field.number, member)
+            count += records
+        return count
+
+    def _add_records(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
+        count = 0
+        for run in cursor.runs():
+            if len(run) <= RUN_BYTES_MAX and run[0] in b"{[":
+                texts = _elements_of(run)
+                self._count_members(len(texts))
+                out += ScopeOutline(log_records=texts).SerializeToString()
+                count += len(texts)
+                continue
+            self._count_members(1)
+            if self._add_message(run, field, out):
                 count += 1
             else:
                 self.rejected += 1
         return count
+
+    def _count_members(self, count: int) -> None:
+        if self._is_abandoned():
+            raise ServiceError(Reason.UNAVAILABLE, "the sender has disconnected")
+        self._members += count
+        if self._members > EXPORT_RECORDS_MAX:
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
+                f"an export in JSON may have at most {EXPORT_RECORDS_MAX} records, scopes and "
+                "resources: send smaller batches",
+            )
 
     def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
         """Add a record, a resource or a scope. Returns False if it is invalid."""
@@ -146,3 +163,13 @@ class JsonExport:
             self.first_problem = self.first_problem or str(error)
             return False
         return True
+
+
+def _elements_of(run: memoryview) -> list[bytes]:
+    """Return the text of each element in a result of ``JsonCursor.runs``."""
+    array = b"[" + run + b"]"
+    try:
+        return list(map(bytes, _split_elements(array)))
+    except (msgspec.DecodeError, RecursionError):  # An invalid record is rejected alone, later.
+        cursor = JsonCursor(array)
+        return [bytes(cursor.value()) for _ in cursor.elements()]

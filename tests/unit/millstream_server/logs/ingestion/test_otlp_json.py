@@ -1,6 +1,7 @@
 """OTLP/JSON becomes the same lines as Protobuf, and a bad record costs only itself."""
 
 import json
+from random import Random
 from typing import Any
 
 import pytest
@@ -13,15 +14,16 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from prometheus_client import CollectorRegistry
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, JsonCursor
+from millstream_server.logs.ingestion.json_cursor import PARSED_BYTES_MAX, RUN_BYTES_MAX, JsonCursor
 from millstream_server.logs.ingestion.otlp import json_export
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.core_fields import ResourceFields, ScopeFields
 from millstream_server.logs.ingestion.otlp.export import LogExports
 from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
-from millstream_server.logs.ingestion.otlp.json_records import usual_record
+from millstream_server.logs.ingestion.otlp.json_records import usual_columns, usual_record
 from millstream_server.logs.ingestion.otlp.layout import ExportLayout
+from millstream_server.logs.ingestion.otlp.line_columns import lines_of
 from millstream_server.logs.ingestion.otlp.lines import LineScope, line_of
 from millstream_server.logs.ingestion.otlp.log_records import plain_record
 from millstream_server.logs.ingestion.otlp.rejections import RejectionReports
@@ -129,7 +131,7 @@ def test_json_of_the_protobuf_library_is_converted_back(
     assert not export.response(b"").ListFields()
 
 
-def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
+def usual_and_odd_records() -> list[bytes]:
     scalars = ["", "a", "7", "-1", " 1_0", "AB cd", "NaN", str(2**63), str(2**64), None, True, 0, 9]
     scalars += [-1, 2**31, 2**63, 2**64, 10**400, -0.0, 1.0, 1e-05, 1e16, float("inf"), [], {}]
     kinds = [field.json_name for field in AnyValue.DESCRIPTOR.fields]
@@ -141,7 +143,22 @@ def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
         pairs = [{"key": "a", "value": value}]
         records.append({"attributes": pairs, "body": {"kvlistValue": {"values": pairs}}})
         records.append({"body": {"arrayValue": {"values": [value]}}})
-    texts = [json.dumps(record).replace("Infinity", "1e999").encode() for record in records]
+    return [json.dumps(record).replace("Infinity", "1e999").encode() for record in records]
+
+
+def test_decoding_in_bulk_agrees_with_decoding_each_record() -> None:
+    records = {text: usual_record(text) for text in usual_and_odd_records()}
+    usual = [text for text, record in records.items() if record]
+    for text, record in records.items():
+        assert (usual_columns([usual[0], text]) is None) == (record is None), text
+    for seed in range(20):
+        texts = Random(seed).choices(usual, k=50)
+        lines = lines_of(usual_columns(texts), [SCOPE], [len(texts)])
+        assert lines == [line_of(records[text], SCOPE) for text in texts], seed
+
+
+def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
+    texts = usual_and_odd_records()
     usual = {text: record for text in texts if (record := usual_record(text))}
     assert len(usual) > 100
     for text, record in usual.items():
@@ -267,8 +284,9 @@ def test_the_cursor_finds_the_end_of_a_value_that_needs_several_matches(value: o
 
 
 def test_the_conversion_stops_when_its_sender_has_disconnected() -> None:
+    two_runs = [GOOD] * (RUN_BYTES_MAX // len(GOOD) + 1)
     with pytest.raises(ServiceError, match="disconnected"):
-        JsonExport(body(GOOD, GOOD), iter([False, False, False, True]).__next__)
+        JsonExport(body(*two_runs), iter([False, False, False, True]).__next__)
 
 
 @pytest.mark.parametrize("depth", [50, 70, 100, 400, 5_000])
