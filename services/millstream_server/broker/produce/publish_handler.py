@@ -291,7 +291,7 @@ class PublishHandler:
         topic: TopicState,
         number: int,
         batches: list[bytes],
-        acks: int,
+        acks: pb.Acks.ValueType,
         *,
         timeout_ms: int = 0,
         are_valid: bool = False,
