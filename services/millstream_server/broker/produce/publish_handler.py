@@ -100,7 +100,9 @@ class PublishHandler:
         times = _completed(lines.timestamps_ms, self._clock.wall_ms())
         if min(times) < 0 or max(times) > TIMESTAMP_MS_MAX:
             raise _timestamp_out_of_range()
-        topic = await self.writable_topic(name, caller)
+        topic = self._routing.image.topic(name)
+        if topic is None or topic.internal:
+            topic = await self.writable_topic(name, caller)
         batches = batches_of_lines(lines, times)
         size = sum(map(len, batches))
         self._check_size(size)

@@ -14,6 +14,7 @@ sizes to end positions.
 
 from array import array
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from io import BytesIO
 from itertools import accumulate, compress, count
 from operator import add, attrgetter
@@ -23,6 +24,9 @@ from msgspec import Struct
 
 from millstream.record.columns import RecordHeaders
 from millstream.record.wire import RawHeaderColumns
+
+# The end positions of names are cached for batches with up to this many headers.
+_CACHED_HEADERS_MAX = 512
 
 
 class EncodedHeaders(Struct, frozen=True, gc=False):
@@ -120,7 +124,8 @@ class LineHeaders(Struct, gc=False):
         values = b"".join(self.values)
         columns = RawHeaderColumns()
         columns.record_ends = sizes_column(accumulate(map(len, self.null_flags)))
-        columns.name_ends = _ends_of(b"".join(self.name_sizes), len(names))
+        name_ends_of = _cached_ends_of if len(null_flags) <= _CACHED_HEADERS_MAX else _ends_of
+        columns.name_ends = name_ends_of(b"".join(self.name_sizes), len(names))
         columns.names = names
         columns.value_ends = _ends_of(b"".join(self.value_sizes), len(values))
         columns.values = values
@@ -144,6 +149,10 @@ def _ends_of(sizes: bytes, total: int) -> bytes:
     """
     dividend = (total << 8 * len(sizes)) - int.from_bytes(sizes, "little")
     return (dividend // (2**32 - 1)).to_bytes(len(sizes), "little")
+
+
+# The small batches of a sender differ in little more than the number of their lines.
+_cached_ends_of = lru_cache(maxsize=256)(_ends_of)
 
 
 def _split(joined: bytes, sizes: bytes) -> Iterable[bytes]:

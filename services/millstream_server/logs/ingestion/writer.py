@@ -215,7 +215,10 @@ class LineWriter:
         size = sum(sizes) + count * (key_bytes + _RECORD_FRAMING_BYTES)
         size += headers.header_count() * _HEADER_FRAMING_BYTES
         error = self._error_of_any(target.settings, key_bytes + max(sizes), timestamps_ms)
-        has_space = self._has_space(count, size)
+        has_space = (
+            self._portion_records + count <= _PORTION_RECORDS
+            and self._portion_bytes + size <= self._portion_bytes_max
+        )
         if count > 1 and (error or not has_space):
             for half in (slice(count // 2), slice(count // 2, count)):
                 await self.add_all(target, lines[half], timestamps_ms[half], headers[half])
@@ -256,12 +259,6 @@ class LineWriter:
         too_early = bounds.violation(min(stated_ms), now_ms)
         violation = too_early or bounds.violation(max(stated_ms), now_ms)
         return ServiceError(Reason.INVALID_REQUEST, violation) if violation else None
-
-    def _has_space(self, count: int, size: int) -> bool:
-        return (
-            self._portion_records + count <= _PORTION_RECORDS
-            and self._portion_bytes + size <= self._portion_bytes_max
-        )
 
     def _extend(
         self,

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
@@ -193,26 +193,53 @@ class ThreadTeam:
     more than one, because the file system commits their changes together."""
 
     def __init__(self, name: str, threads: int = 16) -> None:
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
+        # The futures of a `ThreadPoolExecutor` would cost more CPU time than the syncs.
+        self._name = name
+        self._threads_max = threads
+        self._threads: list[threading.Thread] = []
+        self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
 
     def __call__(self, jobs: Sequence[Callable[[], None]]) -> None:
         """Run the jobs in parallel and wait for all of them. Then raise the first job's error, if
-        any failed."""
+        any failed. The calling thread runs the first job."""
         if len(jobs) < 2:
             run_in_turn(jobs)
             return
-        others = [self._pool.submit(job) for job in jobs[1:]]
-        try:
-            jobs[0]()  # Passing a job to a thread costs more CPU time than a sync does.
-        finally:
-            for future in others:
-                future.exception()  # waits for the job
-        for future in others:
-            future.result()
+        errors: dict[int, BaseException] = {}
+        finished: queue.SimpleQueue[int] = queue.SimpleQueue()
+
+        def run(number: int) -> None:
+            try:
+                jobs[number]()
+            except BaseException as error:  # noqa: BLE001 - raised in the calling thread
+                errors[number] = error
+            finished.put(number)
+
+        while len(self._threads) < min(len(jobs) - 1, self._threads_max):
+            name = f"{self._name}_{len(self._threads)}"
+            thread = threading.Thread(target=self._serve, name=name, daemon=True)
+            thread.start()
+            self._threads.append(thread)
+        for number in range(1, len(jobs)):
+            self._jobs.put(partial(run, number))
+        run(0)
+        for _ in jobs:
+            finished.get()
+        if errors:
+            raise errors[min(errors)]
 
     def close(self) -> None:
         """Stop the threads."""
-        self._pool.shutdown()
+        threads, self._threads = self._threads, []
+        for _ in threads:
+            self._jobs.put(None)
+        for thread in threads:
+            thread.join()
+
+    def _serve(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            job()
+            del job  # an idle thread must not keep the last round
 
 
 class ThreadExecutor:

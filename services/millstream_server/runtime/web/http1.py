@@ -200,7 +200,8 @@ class Http1Connection(AcceptedConnection):
 
     def _begin(self, head: RequestHead) -> None:
         self._method, self._version, fields = head.method, head.version, head.fields
-        if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
+        names = dict(fields)
+        if b"transfer-encoding" in names and b"content-length" in names:
             # A proxy might disagree about where the body ends (RFC 9112, section 6.1).
             self._reject(400, "the request has both content-length and transfer-encoding")
             return
@@ -253,6 +254,11 @@ class Http1Connection(AcceptedConnection):
         except Exception:
             self.close()  # no timeout applies while a request is served
             raise
+        # After a usual request, the callback would cost an event loop iteration.
+        task = asyncio.current_task(self._loop)
+        assert task is not None
+        task.remove_done_callback(self._tasks.discard)
+        self._tasks.discard(task)
 
     def _hold(self, data: bytes) -> None:
         if not self._body.bytes_max:  # the body is discarded

@@ -19,7 +19,7 @@ _LENGTH = b"content-length"
 _END_OF_HEAD = b"\r\n\r\n"
 # A header that h11 neither rejects nor changes, except for the case of its name.
 _PLAIN_LINE = re.compile(rb"([\w-]++): ([!-~]++(?: [!-~]++)*+)")
-_DIGITS = re.compile(rb"\d{1,18}")
+_LENGTH_DIGITS_MAX = 18
 # With these headers, the length alone does not determine how a request continues.
 _NOT_REUSABLE = frozenset({b"expect", b"transfer-encoding", b"upgrade"})
 # h11 interprets the values of these headers.
@@ -121,7 +121,7 @@ class RequestParser:
         if fields is None:
             return None
         _, length = fields[cached.length_index]
-        if not _DIGITS.fullmatch(length):
+        if not length.isdigit() or len(length) > _LENGTH_DIGITS_MAX:
             return None
         self._input = data[end + len(_END_OF_HEAD) :]
         self._left_bytes = int(length)

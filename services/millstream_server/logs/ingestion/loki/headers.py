@@ -29,7 +29,14 @@ Pairs = tuple[tuple[str, str], ...]
 class StreamHeaders:
     """Encodes the labels of a stream once, for all its lines."""
 
-    __slots__ = ("_labels", "_mark_template", "_plain", "_value_sizes", "_values_template")
+    __slots__ = (
+        "_labels",
+        "_mark_template",
+        "_plain",
+        "_value_sizes",
+        "_values_template",
+        "size_bytes",
+    )
 
     def __init__(self, labels: Mapping[str, str]) -> None:
         stream = PushedStream(labels)
@@ -38,6 +45,8 @@ class StreamHeaders:
         # A line without metadata, whose nanoseconds have no digit yet.
         mark = stream.mark_template.removesuffix(b"%d")
         self._plain = EncodedHeaders.of([*stream.shared_headers, (STREAM_HEADER, mark)])
+        #: The size of the headers of a line without metadata, at most.
+        self.size_bytes = self._plain.size_bytes + _NANOS_DIGITS_MAX
         self._values_template = self._plain.values.replace(b"%", b"%%") + b"%d"
         # The sizes of such a line's values, by their sum.
         self._value_sizes = {
@@ -46,11 +55,6 @@ class StreamHeaders:
             )
             for digits in range(1, _NANOS_DIGITS_MAX + 1)
         }
-
-    @property
-    def size_bytes(self) -> int:
-        """The size of the headers that every line repeats."""
-        return self._plain.size_bytes
 
     def of_lines(self, nanos: Iterable[int], metadata: Sequence[Pairs]) -> LineHeaders | None:
         """Return the headers of lines, given the arguments of ``PushedStream.headers`` for each.

@@ -112,8 +112,9 @@ class _StreamDecoder:
 
     def run(self) -> None:
         at = 0
-        while at < len(self._data):
-            end = self._end_of_slice(at)
+        size = len(self._data)
+        while at < size:
+            end = size if size - at <= _SLICE_BYTES_MAX else self._end_of_slice(at)
             if end is not None and self._add_in_bulk(at, end):
                 at = end
             else:
@@ -122,10 +123,7 @@ class _StreamDecoder:
 
     def _end_of_slice(self, begin: int) -> int | None:
         """Return a likely end of a field, or None if a slice would be too large."""
-        data = self._data
-        if len(data) - begin <= _SLICE_BYTES_MAX:
-            return len(data)
-        found = _ENTRY_START.search(data, begin + _SLICE_BYTES, begin + _SLICE_BYTES_MAX)
+        found = _ENTRY_START.search(self._data, begin + _SLICE_BYTES, begin + _SLICE_BYTES_MAX)
         return found.start() if found else None
 
     def _add_in_bulk(self, begin: int, end: int) -> bool:

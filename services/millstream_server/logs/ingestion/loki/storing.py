@@ -80,7 +80,7 @@ async def _write(writer: LineWriter, topic: str, stream: PushStream) -> int:
     for columns in _steps(stream):
         nanos = map(mod, columns.times_ns, repeat(NANOS_PER_MS))
         headers = labels.headers.of_lines(nanos, columns.metadata)
-        if headers is None or not _fit(columns, headers, target.settings.max_message_bytes):
+        if headers is None or not _fit(columns, labels, headers, target.settings.max_message_bytes):
             line_count += await _write_each(writer, target, labels, columns)
             continue
         timestamps_ms = list(map(floordiv, columns.times_ns, repeat(NANOS_PER_MS)))
@@ -109,7 +109,13 @@ def _divided(columns: EntryColumns, lines_max: int) -> Iterator[EntryColumns]:
         at += count
 
 
-def _fit(columns: EntryColumns, headers: LineHeaders, record_bytes_max: int) -> bool:
+def _fit(
+    columns: EntryColumns, labels: StreamLabels, headers: LineHeaders, record_bytes_max: int
+) -> bool:
+    """Return True if each entry fits into one record."""
+    bound_bytes = max(map(len, columns.lines)) + labels.headers.size_bytes
+    if bound_bytes <= record_bytes_max and not any(columns.metadata):
+        return True
     largest_bytes: int = max(map(add, map(len, columns.lines), headers.sizes()))
     return largest_bytes <= record_bytes_max
 
