@@ -6,7 +6,8 @@ field, or null if the row has none.
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from itertools import count
+from itertools import chain, compress, count
+from typing import cast
 
 import msgspec
 import numpy as np
@@ -17,6 +18,7 @@ from millstream_server.logs.columns.buffers import (
     binary_array,
     listed,
     number_array,
+    numbers_of,
     string_array,
     strings_of,
     taken,
@@ -116,7 +118,9 @@ def from_arrow(
                 cells[column.field] = Cells((note_codes + 1) * np.isnan(doubles), distinct)
             continue
         codes, values = _dictionary(stored[column.name])
-        if notes == [NO_NOTE]:
+        if column.kind == "text":
+            codes, distinct = _noted_texts(codes, values, note_codes.take(row_notes), notes)
+        elif notes == [NO_NOTE]:
             distinct = joined_cells(values, np.zeros(len(values), np.intp), notes)
         else:
             note_codes = note_codes.take(row_notes)
@@ -126,6 +130,21 @@ def from_arrow(
             codes = groups
         cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
     return FieldTable(stored.num_rows, cells, numbers)
+
+
+def _noted_texts(
+    codes: Integers, texts: list[Value], note_codes: Integers, notes: Sequence[Note]
+) -> tuple[Integers, list[Cell]]:
+    """Return the cells of a text column. A text without a note is its own cell, so only the other
+    rows need work."""
+    noted = np.flatnonzero(np.array([note != NO_NOTE for note in notes]).take(note_codes))
+    groups, examples = group_rows(len(noted), [codes[noted], note_codes[noted]])
+    own_texts = list(map(texts.__getitem__, codes[noted[examples]].tolist()))
+    joined = joined_cells(own_texts, note_codes[noted[examples]], notes)
+    codes[noted] = len(texts) + groups
+    is_used = np.bincount(codes, minlength=len(texts) + len(joined)) > 0
+    distinct = list(compress(chain(cast(list[Cell], texts), joined), is_used.tolist()))
+    return (np.cumsum(is_used) - 1).take(codes), distinct
 
 
 def converted(
@@ -172,6 +191,8 @@ def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]
 def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
     """Return a code for each row, and the value of each code. Arrow's own functions for this would
     import modules that delay a worker's first search by 0.1 s or more."""
+    if chunks.type == pa.string() or pa.types.is_dictionary(chunks.type):
+        return _text_dictionary(chunks)
     codes = np.zeros(len(chunks), np.int32)
     start = 0
     known: dict[Value, int] = defaultdict(count(1).__next__, {None: 0})
@@ -183,6 +204,28 @@ def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
             codes[start : start + len(chunk)][rows] = own.take(indexes)
         start += len(chunk)
     return codes, list(known)
+
+
+def _text_dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
+    """Like ``_dictionary``, but a text that several row groups have is decoded only once."""
+    encoded = [
+        chunk.dictionary_encode() if chunk.type == pa.string() else chunk for chunk in chunks.chunks
+    ]
+    codes = np.zeros(len(chunks), np.int32)
+    if chunks.null_count == len(chunks):
+        return codes, [None]
+    united = pa.concat_arrays([chunk.dictionary for chunk in encoded]).dictionary_encode()
+    own_codes = numbers_of(united.indices) + 1
+    start = 0
+    for chunk in encoded:
+        if chunk.null_count < len(chunk):
+            rows = _valid_rows(chunk)
+            codes[start : start + len(chunk)][rows] = own_codes.take(
+                numbers_of(chunk.indices)[rows]
+            )
+        own_codes = own_codes[len(chunk.dictionary) :]
+        start += len(chunk)
+    return codes, [None, *map(bytes.decode, listed(united.dictionary, b""))]
 
 
 def _doubles(chunks: pa.ChunkedArray) -> Floats | None:
@@ -209,12 +252,8 @@ def _valid_rows(array: pa.Array) -> Integers | slice:
 
 
 def _chunk_dictionary(array: pa.Array, rows: Integers | slice) -> tuple[Integers, list[Value]]:
-    if array.type == pa.string():
-        array = array.dictionary_encode()
     data = array.buffers()[1]
     numbers = np.frombuffer(data, f"i{array.type.byte_width}", array.offset + len(array))
     numbers = numbers[array.offset :][rows]
-    if pa.types.is_dictionary(array.type):
-        return numbers, list(map(bytes.decode, listed(array.dictionary, b"")))
     groups, examples = group_rows(len(numbers), [numbers])
     return groups, numbers[examples].view(float if array.type == pa.float64() else int).tolist()
