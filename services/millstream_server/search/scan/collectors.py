@@ -12,11 +12,9 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
-from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import ParsedLine
 from millstream_server.search.language.terms import Term
-from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
 from millstream_server.search.scan.source import StreamSink
 from millstream_server.storage.batches.kafka_records import Fields
 
@@ -95,25 +93,6 @@ class SortedCollector(LineCollector):
     @abstractmethod
     def add_hit(self, rows: "SelectedRows", index: int, nanos: int) -> None:
         """Take one of the ``unreturned`` rows."""
-
-
-class GroupCollector(PerLineCollector):
-    """Takes lines that have been counted by their summaries or cells."""
-
-    #: The groups in which the source must count.
-    counting: SearchCounting
-    #: None if the timestamp of a line determines its bucket.
-    borders: FineBorders | None = None
-
-    def add_rows(self, rows: "SelectedRows") -> int:
-        """Count rows by their cells. Only those with irregular cells go to ``add``."""
-        from millstream_server.search.scan.row_counts import count_matches
-
-        return count_matches(self, rows)
-
-    @abstractmethod
-    def add_groups(self, groups: GroupCounts) -> None:
-        """Add lines that have been counted."""
 
 
 class ResultKind(NamedTuple):

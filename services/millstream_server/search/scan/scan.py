@@ -18,7 +18,6 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.search.language.parser import QueryError
 from millstream_server.search.scan.chunk_rest import ChunkRest
 from millstream_server.search.scan.collectors import (
-    GroupCollector,
     LineCollector,
     SortedCollector,
     kind_of,
@@ -34,6 +33,7 @@ from millstream_server.search.scan.messages import (
     unreturned_times,
 )
 from millstream_server.search.scan.probes import Probes
+from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.scan.row_filter import RowFilter
 from millstream_server.search.scan.screened_steps import ScreenedStep, joined_steps
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows

@@ -232,10 +232,7 @@ def _filled(cells: Cells, rows: Integers, found: Cells) -> Cells:
     is_replaced = cells.irregular()[rows]
     if len(rows) == len(cells.codes) and is_replaced.all():
         return found
-    both = Cells.of([*cells.distinct, *found.distinct])
-    codes = both.codes.take(cells.codes)
-    codes[rows[is_replaced]] = both.codes[len(cells.distinct) :].take(found.codes[is_replaced])
-    return Cells(codes, both.distinct)
+    return cells.replaced(rows[is_replaced], found._replace(codes=found.codes[is_replaced]))
 
 
 def _rows_of(table: FieldTable, rows: Integers) -> FieldTable:

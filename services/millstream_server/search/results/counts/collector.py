@@ -6,15 +6,13 @@ from millstream_server.logs.line.fields import LineField, ParsedLine
 from millstream_server.search.language.terms import Term
 from millstream_server.search.language.values import ABBREVIATION_LENGTH
 from millstream_server.search.results.counts.scanned_groups import write_groups
-from millstream_server.search.scan.collectors import GroupCollector
 from millstream_server.search.scan.counting.counter import (
     GroupCounter,
     GroupCounts,
     LineLimits,
     bucket_start_ms,
 )
-from millstream_server.search.scan.row_counts import count_matches
-from millstream_server.search.scan.selected_rows import SelectedRows
+from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.statistics.partial import plan_for
 from millstream_server.search.statistics.usage import total_usage
 from millstream_server.storage.batches.kafka_records import Fields
@@ -37,8 +35,9 @@ class CountCollector(GroupCollector):
         self._origin_ms = counting.origin_ms
         # Only a count that may be cut can have more groups than the broker's table holds.
         may_be_cut = counting.top or counting.allow_cut
-        self._factor = _SMALL_GROUPS_FACTOR if may_be_cut and not counting.statistics else 1
-        self._groups_max = self._factor * request.counts.groups_max
+        if may_be_cut and not counting.statistics:
+            self.short_label_factor = _SMALL_GROUPS_FACTOR
+        self._groups_max = self.short_label_factor * request.counts.groups_max
         # The labels of ``groups_max`` groups can have this length.
         self._label_length_max = (
             ABBREVIATION_LENGTH * request.counts.groups_max * max(1, len(counting.fields))
@@ -49,10 +48,6 @@ class CountCollector(GroupCollector):
         limits = LineLimits(_VALUES_PER_LINE_MAX // max(1, width), _ADDITIONS_PER_LINE_MAX)
         self._counter = GroupCounter(fields, plan, limits, request.counts.series)
         self.needs_lines = width > 0
-
-    def add_rows(self, rows: SelectedRows) -> int:
-        """Count rows by their cells. Only those with irregular cells go to ``add``."""
-        return count_matches(self, rows, short_label_factor=self._factor)
 
     def add(
         self,

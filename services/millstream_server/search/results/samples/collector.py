@@ -26,8 +26,9 @@ from millstream_server.search.results.samples.functions import (
 )
 from millstream_server.search.results.samples.states import SampleStates, series_bytes, write_series
 from millstream_server.search.results.samples.windows import SampleWindows
-from millstream_server.search.scan.collectors import GroupCollector, LineCollector, PerLineCollector
+from millstream_server.search.scan.collectors import LineCollector, PerLineCollector
 from millstream_server.search.scan.counting.counter import FineBorders, GroupCounts
+from millstream_server.search.scan.row_counts import GroupCollector
 from millstream_server.search.scan.selected_rows import HANDFUL, SelectedRows
 from millstream_server.storage.batches.kafka_records import Fields
 
