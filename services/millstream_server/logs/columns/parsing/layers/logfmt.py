@@ -6,7 +6,7 @@ from itertools import repeat
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import mask_of, objects_of
+from millstream_server.logs.columns.lists import Objects, mask_of, objects_of
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup, groups_of
 from millstream_server.logs.columns.parsing.layers.json_formats import with_messages
 from millstream_server.logs.columns.parsing.members.flat import MISSING, FlatMembers
@@ -69,12 +69,17 @@ class ExactPairs(FlatMembers):
         tokens = self.tokens
         signs = names.signs_of(key)
         signs = signs[tokens.is_token[signs]]
-        found = objects_of(names.texts.slices(tokens.starts[signs], tokens.ends[signs]), len(signs))
-        escaped = np.flatnonzero(self.is_escaped[signs])
-        found[escaped] = objects_of(map(unescaped, found[escaped]), len(escaped))
         rows = names.rows[signs]
         values = objects_of(repeat(MISSING), len(names.texts))
-        values[rows] = found
+        values[rows] = self.token_values(signs)
         repeated = rows[1:][rows[1:] == rows[:-1]]
         values[repeated] = objects_of(iter(object, None), len(repeated))
         return values.tolist()  # type: ignore[no-any-return]
+
+    def token_values(self, signs: Integers) -> Objects:
+        """Return the value after each of some signs that begin a token."""
+        texts = self.names.texts.slices(self.tokens.starts[signs], self.tokens.ends[signs])
+        values = objects_of(texts, len(signs))
+        escaped = np.flatnonzero(self.is_escaped[signs])
+        values[escaped] = objects_of(map(unescaped, values[escaped]), len(escaped))
+        return values

@@ -79,14 +79,12 @@ class TextPairs:
         tokens = self.tokens
         pieces = self.pieces
         signs = signs[pieces.is_piece[signs]]
-        is_bare = ~tokens.is_quoted[tokens.owners[signs]]
-        starts = self.pair_names.signs[signs] + 1 + ~is_bare
-        values = objects_of(self._texts.slices(starts, pieces.ends[signs]), len(signs))
-        values[is_bare] = trimmed_values(values[is_bare].tolist())
+        values = self.piece_values(signs)
         in_url = pieces.in_url[signs]
         yield from self._by_occurrence(signs[~in_url], values[~in_url])
 
         # A token is also read as it was written, if that differs from its first value.
+        starts = tokens.starts[signs]
         is_shortened = starts + lengths_of(values.tolist()) < tokens.ends[signs]
         has_quotes = tokens.is_single_quoted[signs] & (starts < tokens.ends[signs])
         whole = signs[tokens.is_token[signs] & (is_shortened | has_quotes)]
@@ -96,6 +94,14 @@ class TextPairs:
         owners = np.append(tokens.owners[signs[in_url]], whole)
         order = owners.argsort(kind="stable")
         yield from self._by_occurrence(owners[order], readings[order])
+
+    def piece_values(self, signs: Integers) -> Objects:
+        """Return the value after each of some signs that begin a piece."""
+        is_quoted = self.tokens.is_quoted[self.tokens.owners[signs]]
+        starts = self.pair_names.signs[signs] + 1 + is_quoted
+        values = objects_of(self._texts.slices(starts, self.pieces.ends[signs]), len(signs))
+        values[~is_quoted] = _trimmed_values(values[~is_quoted].tolist())
+        return values
 
     def _by_occurrence(self, signs: Integers, values: Objects) -> Iterator[Place]:
         """Yield a place for the first value in each text, one for the second, and so on."""
@@ -166,7 +172,7 @@ def _parsed_places(
             yield Place(rows, inputs)
 
 
-def trimmed_values(values: list[str]) -> Objects:
+def _trimmed_values(values: list[str]) -> Objects:
     """Return ``trimmed`` for each value. Most values simply lose their final punctuation."""
     stripped = list(map(str.rstrip, values, repeat(PUNCTUATION)))
     results = objects_of(stripped, len(values))

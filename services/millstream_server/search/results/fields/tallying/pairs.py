@@ -5,13 +5,12 @@ from collections.abc import Iterator
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.columns.lists import Objects, objects_of
+from millstream_server.logs.columns.lists import Objects
 from millstream_server.logs.columns.parsing.layers.groups import LayerGroup
 from millstream_server.logs.columns.parsing.layers.logfmt import ExactPairs
 from millstream_server.logs.columns.parsing.members.pair_tokens import PairNames
-from millstream_server.logs.columns.parsing.members.pairs import TextPairs, trimmed_values
+from millstream_server.logs.columns.parsing.members.pairs import TextPairs
 from millstream_server.logs.columns.table import Integers
-from millstream_server.logs.line.formats.pairs import unescaped
 from millstream_server.search.results.fields.tallying.flattening import FlatValues
 from millstream_server.search.results.fields.tallying.members import (
     PAIRS,
@@ -31,10 +30,7 @@ def logfmt_members(part: Part, group: LayerGroup) -> MixedMembers:
     text_rows = np.full(len(names.texts), -1)
     text_rows[group.indexes] = group.rows
     signs = np.flatnonzero(tokens.is_token & (text_rows[names.rows] >= 0))
-    values = as_objects(names.texts.slices(tokens.starts[signs], tokens.ends[signs]))
-    escaped = np.flatnonzero(pairs.is_escaped[signs])
-    values[escaped] = objects_of(map(unescaped, values[escaped]), len(escaped))
-    return _members(part, names, text_rows, signs, values)
+    return _members(part, names, text_rows, signs, pairs.token_values(signs))
 
 
 def add_pairs(found: FlatValues, pairs: TextPairs, is_wanted: Mask) -> None:
@@ -65,9 +61,7 @@ def _decided_pairs(pairs: TextPairs, is_decided: Mask) -> Iterator[MixedMembers]
     tokens = pairs.tokens
     pieces = pairs.pieces
     signs = np.flatnonzero(pieces.is_piece & is_decided[names.rows])
-    is_bare = ~tokens.is_quoted[tokens.owners[signs]]
-    values = as_objects(names.texts.slices(names.signs[signs] + 1 + ~is_bare, pieces.ends[signs]))
-    values[is_bare] = trimmed_values(values[is_bare].tolist())
+    values = pairs.piece_values(signs)
     in_url = pieces.in_url[signs]
     yield _members(PAIRS, names, pairs.rows, signs[~in_url], values[~in_url])
     yield _members(READINGS, names, pairs.rows, signs[in_url], values[in_url])
