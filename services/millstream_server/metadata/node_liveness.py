@@ -283,8 +283,11 @@ class NodeLiveness:
 
     def _registered(self, stream: NodeSessionStream) -> NodeState:
         node = self._controller.image.node(stream.node_id)
-        if node is None or node.epoch != stream.node_epoch or stream.ended.done():
+        if node is None or node.epoch != stream.node_epoch:
             raise ServiceError(Reason.STALE_NODE_EPOCH, "the node's session ended or was replaced")
+        if stream.ended.done():
+            # A change of the controller ends only the stream, and the node keeps its session.
+            raise stream.ended.result()
         if _session(node) in self._ending:
             raise ServiceError(Reason.STALE_NODE_EPOCH, "the node's session is being ended")
         return node

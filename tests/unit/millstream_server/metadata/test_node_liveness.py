@@ -49,6 +49,18 @@ async def test_a_change_of_controller_restarts_every_timer(bench: ControllerBenc
     assert bench.controller.image.controller_epoch == 2
 
 
+async def test_a_heartbeat_that_a_change_of_controller_overtakes_does_not_end_the_session(
+    bench: ControllerBench,
+) -> None:
+    stream = await bench.live(1)
+    bench.consensus.depose(OTHER)
+    bench.consensus.lead()
+    await bench.active()
+    with pytest.raises(ServiceError, match="NOT_CONTROLLER"):
+        await bench.beat(stream, bench.controller.image.version)
+    assert not bench.fenced(1)
+
+
 async def test_a_new_controller_keeps_the_session_timeouts(
     bench: ControllerBench,
 ) -> None:
