@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from millstream_server.logs.line.formats.times import TIME, matched_time_ns
-from millstream_server.logs.line.line_time import BEFORE_TIME, TIME_KEYS
+from millstream_server.logs.line.line_time import BEFORE_TIME, decode_json_times
 
 #: Converts a match of ``TIME`` to nanoseconds, or returns None if it is no valid time.
 TimeConverter = Callable[[re.Match[str]], int | None]
@@ -25,14 +25,6 @@ _NS_PER_MS = 1_000_000
 # Stays negative when the seconds are added.
 _INVALID_MINUTE_MS = -(10**6)
 _first_three_digits = itemgetter(slice(1, 4))
-_JsonTimes = msgspec.defstruct(
-    "_JsonTimes",
-    [
-        (f"key{index}", Any, msgspec.field(default=None, name=key))
-        for index, key in enumerate(TIME_KEYS)
-    ],
-)
-_decode_json_times = msgspec.json.Decoder(_JsonTimes, float_hook=str).decode
 
 
 def usual_times_ms(texts: Sequence[str], zone: tzinfo, now_ns: int, day_first: bool) -> list[int]:
@@ -81,12 +73,12 @@ def _leading_time() -> re.Pattern[str]:
 def _first_time_members(objects: Sequence[str]) -> Iterable[str]:
     """Return the text of the first of ``TIME_KEYS`` in each object, or nothing."""
     decoded: list[Any] = []
-    remaining = map(_decode_json_times, objects)
+    remaining = map(decode_json_times, objects)
     while len(decoded) < len(objects):
         try:
             decoded.extend(remaining)
         except (ValueError, RecursionError):  # The list keeps the objects before the invalid one.
-            decoded.append(_JsonTimes())
+            decoded.append(decode_json_times("{}"))
     present = map(filter, repeat(None), map(msgspec.structs.astuple, decoded))
     first_values = list(map(next, present, repeat("")))
     are_texts = map(isinstance, first_values, repeat(str))

@@ -26,7 +26,8 @@ _Times = msgspec.defstruct(
         for index, key in enumerate(TIME_KEYS)
     ],
 )
-_decode_times = msgspec.json.Decoder(_Times, float_hook=str).decode
+#: Decodes only the members ``TIME_KEYS`` of a JSON object, in that order.
+decode_json_times = msgspec.json.Decoder(_Times, float_hook=str).decode
 _NAMED = rf'(?:{"|".join(TIME_KEYS)}|t)="?'
 #: The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
 BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
@@ -51,7 +52,7 @@ def line_time_ns(
     """
     if text[:1] == "{":
         try:
-            for value in msgspec.structs.astuple(_decode_times(text)):
+            for value in msgspec.structs.astuple(decode_json_times(text)):
                 if value and (time_ns := parse_time_ns(str(value), zone, reference_ns, day_first)):
                     return time_ns
         except (ValueError, RecursionError):

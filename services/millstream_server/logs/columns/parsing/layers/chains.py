@@ -31,7 +31,7 @@ from millstream_server.logs.columns.raw_lines import RawLines
 from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.columns.texts import CharacterClass, Texts, visible
 from millstream_server.logs.line.formats.json_object import parse_object
-from millstream_server.logs.line.layers import LAYERS_MAX
+from millstream_server.logs.line.layers import LAYERS_MAX, TIMED_TEXT
 
 _OBJECT_START = CharacterClass(r"[\s{]")
 
@@ -184,7 +184,7 @@ def _after_times(
         return
     rows = rows_in(wrappers)
     times = np.concatenate([group.values("time") for group in wrappers])
-    timed = Texts(list(map("[{}] {}".format, times, texts[rows])))
+    timed = Texts(list(map(TIMED_TEXT.format, times, texts[rows])))
     for found in text_groups(rows, timed, np.ones(len(rows), bool)):
         group = found.only(found.having("level"))
         members = ListedMembers({"level": group.values("level").tolist()})
