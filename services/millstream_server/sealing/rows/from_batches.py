@@ -50,13 +50,14 @@ class BatchConverter:
     def flush(self) -> None:
         """Pass on the record columns of all added batches."""
         if self._batches:
-            rows = _rows_from(self._batches, self._log_append_time)
+            rows = rows_from(self._batches, log_append_time=self._log_append_time)
             self._batches = []
             self._size_bytes = 0
             self._receive(rows)
 
 
-def _rows_from(batches: Sequence[DecodedBatch], log_append_time: bool) -> Rows:
+def rows_from(batches: Sequence[DecodedBatch], *, log_append_time: bool) -> Rows:
+    """Return the record columns of one or more batches."""
     headers = [batch.header for batch in batches]
     counts = [header.record_count for header in headers]
 

@@ -16,8 +16,7 @@ from millstream_server.logs.columns.origins import (
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch
-from millstream_server.sealing.rows.from_batches import BatchConverter
-from millstream_server.sealing.rows.schema import Rows
+from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.search.scan.block_cache import BlockMemory
 from millstream_server.search.scan.record_block import RecordBlock
 
@@ -30,7 +29,7 @@ class BatchColumns:
     """The columns that sealing would store for some batches."""
 
     def __init__(self, batches: Sequence[DecodedBatch], *, log_append_time: bool) -> None:
-        rows = _rows_of(batches, log_append_time)
+        rows = rows_from(batches, log_append_time=log_append_time)
         self.numbers = {name: numbers_of(rows[name]) for name in _NUMBERS}
         keys = rows[schema.KEY]
         self.keys = None if keys.null_count == len(keys) else strings_of(keys)
@@ -98,15 +97,3 @@ class BatchBlock(UnsealedBlock):
     @cached_property
     def origins(self) -> RowOrigins:
         return self._columns.origins
-
-
-def _rows_of(batches: Sequence[DecodedBatch], log_append_time: bool) -> Rows:
-    pieces: list[Rows] = []
-    converter = BatchConverter(pieces.append, log_append_time=log_append_time)
-    for batch in batches:
-        # The size of a block is limited already, and joining several pieces would copy it again.
-        converter.add(batch._replace(size_bytes=0))
-    converter.flush()
-    if len(pieces) == 1:
-        return pieces[0]
-    return {name: pa.concat_arrays([piece[name] for piece in pieces]) for name in pieces[0]}
