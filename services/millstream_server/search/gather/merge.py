@@ -208,8 +208,9 @@ class HitMerge:
         share = weight / max(weight, self._open_weight)
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
 
-    def next_chunk(self, *, needs_few_hits: bool = False) -> QueuedChunk | None:
-        """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``."""
+    def next_chunk(self, *, few_hits: int | None = None) -> QueuedChunk | None:
+        """Return a chunk to scan now, if any, for ``scanned``, ``skipped`` or ``failed``.
+        ``few_hits`` is the number of hits that the search still needs, if that number is small."""
         if not self._waiting:
             return None
         chunk = self._waiting[0]
@@ -219,7 +220,10 @@ class HitMerge:
         if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(chunk):
             return None
         # Where hits are dense, the nearest chunk probably has all that the search still needs.
-        if needs_few_hits and self._last_scan_was_full and self._is_ahead(chunk):
+        if few_hits and self._last_scan_was_full and self._is_ahead(chunk):
+            return None
+        # One slow scan holds back the hits of all later chunks, which may already be enough.
+        if few_hits and self._held_before(chunk) >= few_hits:
             return None
         if (
             chunk.is_archived
@@ -329,6 +333,11 @@ class HitMerge:
         if self._runs and self._runs[0][0] < chunk.rank:
             return True
         return any(other.time_rank < chunk.time_rank for other in self._scanning)
+
+    def _held_before(self, chunk: QueuedChunk) -> int:
+        """Return the number of hits in the runs that end before a chunk begins."""
+        runs = (run for _, _, run in self._runs if run.rank(0, self._sign) < chunk.rank)
+        return sum(len(run.hits) for run in runs)
 
     def _barrier(self) -> _Rank:
         """Return the lowest rank that a hit of an unscanned chunk can have."""

@@ -240,12 +240,12 @@ class Search:
                 for scan in [scan for scan in scans if scan.done()]:
                     await self._take_result(scans.pop(scan), scan)
                 merge.take(page)
-                needs_hits = len(page.hits) < self._hits_left
-                needs_few_hits = self._hits_left - len(page.hits) <= _HITS_MAX
+                needed_hits = self._hits_left - len(page.hits)
+                few_hits = needed_hits if needed_hits <= _HITS_MAX else None
                 while (
-                    needs_hits
+                    needed_hits > 0
                     and _load(scans.values()) < scans_max
-                    and (chunk := merge.next_chunk(needs_few_hits=needs_few_hits))
+                    and (chunk := merge.next_chunk(few_hits=few_hits))
                 ):
                     scans[start_subtask(self._scan(chunk))] = chunk
                 due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)

@@ -20,6 +20,18 @@ def test_only_a_search_for_few_dense_hits_scans_one_chunk_at_a_time(needs_few_hi
     )
     merge.scanned(merge.next_chunk(), response)
     merge.take(HitPage(10, 1 << 20))
-    nearest, ahead = (merge.next_chunk(needs_few_hits=needs_few_hits) for _ in range(2))
+    nearest, ahead = (merge.next_chunk(few_hits=9 if needs_few_hits else None) for _ in range(2))
     assert nearest.start_offset == 1
     assert (ahead is None) == (needs_few_hits and is_dense)
+
+
+def test_a_slow_scan_does_not_make_the_merge_scan_beyond_the_hits_that_it_needs():
+    partition = PartitionRange("logs", b"id", 0)
+    partition.end_offset = 3
+    merge = HitMerge([partition], newest_first=False, memory_bytes=1 << 30)
+    chunks = [{"start_offset": at, "end_offset": at + 1, "bound_ms": at} for at in range(3)]
+    merge.scanned(merge.next_chunk(), SearchSpanResponse(remaining=chunks))
+    _slow, quick = (merge.next_chunk(few_hits=1) for _ in range(2))
+    merge.scanned(quick, SearchSpanResponse(hits=[{"record": {"offset": 1}}], hit_times_ms=[1]))
+    assert merge.next_chunk(few_hits=1) is None
+    assert merge.next_chunk(few_hits=2).start_offset == 2
