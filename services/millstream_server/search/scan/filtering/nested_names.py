@@ -8,7 +8,8 @@ in the value of ``"cart"``. A pattern follows that value, and rules out the firs
     {"cart":{"total":3,"count":1}}
     {"cart":{"items":[{"id":7}]}}              The pattern does not follow deeper objects.
 
-Only without a backslash does every quote begin or end a string, so other lines stay open.
+The pattern also follows an object within a string, as OTLP and Docker store it. Its quotes are then
+written ``\"``, and the string may end in ``\n``. A line with any other escape stays open.
 """
 
 from millstream_server.logs.columns.cells import Mask
@@ -19,6 +20,8 @@ from millstream_server.search.scan.filtering.spelled_texts import SpelledTexts
 
 # A format puts objects under these names, which the line does not spell.
 _LIFTED_KEYS = {name.rpartition(".")[2] for row in JSON_FORMATS for name in row.lifted}
+_FOLLOWED_ESCAPES = frozenset('"\n')
+_OTHER_ESCAPE = r'\\(?:[^"n]|n[^"])'
 
 
 def has_spelled_path(field: LineField) -> bool:
@@ -26,12 +29,21 @@ def has_spelled_path(field: LineField) -> bool:
     *parents, _ = field.name.split(".")
     if not parents or len(field.names) > 1 or field.is_in_formats:
         return False
-    return parents[-1] not in _LIFTED_KEYS and field.name.isascii()
+    is_plain = field.name.isascii() and _FOLLOWED_ESCAPES.isdisjoint(field.name)
+    return is_plain and parents[-1] not in _LIFTED_KEYS
 
 
 def may_have_path(field: LineField, spelled: SpelledTexts) -> Mask:
     """Return the lines whose value may have the field."""
     parent, key = map(escaped, field.name.split(".")[-2:])
-    in_object = rf'\{{(?:[^"{{}}]|"[^"]*")*(?:\{{|"{key}")'
-    pattern = rf'\\|{parent}(?:\.{key}|"\s*:\s*(?:\[|{in_object}))'
+    in_line = _value_with(key, quote='"', string_content=r'(?:[^"\\]|\\.)*')
+    in_string = _value_with(key, quote=r'\\"', string_content=r'[^"\\]*')
+    pattern = rf"{_OTHER_ESCAPE}|{parent}(?:\.{key}|{in_line}|{in_string})"
     return spelled.visible.matching(pattern) | spelled.may_hide_anything
+
+
+def _value_with(key: str, *, quote: str, string_content: str) -> str:
+    """Return a pattern that runs from the closing quote of a name into its value, if that value is
+    an array, or an object with the key or with another object."""
+    members = rf'(?:[^"\\{{}}]|{quote}{string_content}{quote})*'
+    return rf"{quote}\s*:\s*(?:\[|\{{{members}(?:\{{|{quote}{key}{quote}))"

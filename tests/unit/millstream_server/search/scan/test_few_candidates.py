@@ -1,5 +1,6 @@
 """The shortcuts for a few candidates among many lines change no result, and save work."""
 
+import json
 from itertools import product
 from random import Random
 
@@ -179,7 +180,7 @@ def test_no_line_with_a_dotted_field_is_ruled_out_by_its_spelling():
     for _ in range(1500):
         text = random.choice(("{}", "{}", "paid {}", "a.b=1 {}")).format(nested_value(random, 3))
         text = random.choice([*MUTATIONS.values(), *[lambda _, same: same] * 40])(random, text)
-        values.append(random.choice([*WRAPPERS.values(), *[str] * 20])(text).encode())
+        values.append(random.choice([*WRAPPERS.values(), *[str] * 10])(text).encode())
     values += map(str.encode, SAMPLE_TEXTS)
     lines = [ParsedLine("", None, value, ()) for value in values]
     names = {"a.b", "c.a.b", "a.b.c"}.union(*map(ParsedLine.names, lines[1500:]))
@@ -189,8 +190,10 @@ def test_no_line_with_a_dotted_field_is_ruled_out_by_its_spelling():
             assert not (is_relevant and (field.texts(lines[row]) or field.exists(lines[row])))
 
 
-def test_a_key_in_another_object_does_not_make_a_line_a_candidate():
-    values = [b'{"cart":{"total":"}"},"page":{"count":1}}', b'{"cart":{"total":"}","count":1}}']
+@pytest.mark.parametrize("wrap", [str, lambda text: json.dumps({"log": text + "\n"})])
+def test_a_key_in_another_object_does_not_make_a_line_a_candidate(wrap):
+    texts = ['{"cart":{"total":"}"},"page":{"count":1}}', '{"cart":{"total":"}","count":1}}']
+    values = [wrap(text).encode() for text in texts]
     assert may_have(LineField("cart.count"), values).tolist() == [False, True]
 
 
