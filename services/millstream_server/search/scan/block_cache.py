@@ -13,8 +13,9 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 from millstream_server.logs.columns.cells import MatchVerdict
+from millstream_server.logs.columns.header_sets import HeaderSets
 from millstream_server.logs.columns.parsing.parsed_lines import ParsedLines
-from millstream_server.logs.columns.table import Cells, Integers
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
 from millstream_server.search.language.terms import Term
 
 _CACHE_BYTES = 64 << 20
@@ -22,6 +23,8 @@ _CACHE_BYTES = 64 << 20
 _PARSED_GROWTH = 5
 _PARSED_ROW_BYTES = 500
 _DISTINCT_CELL_BYTES = 150
+# A decoded set of headers takes about this many times the size of its bytes.
+_HEADER_GROWTH = 4
 # Each entry counts as at least this large, which limits their number.
 _ENTRY_BYTES = 256 << 10
 
@@ -79,6 +82,18 @@ class BlockMemory:
 def cells_bytes(cells: Cells) -> int:
     """Estimate the memory of a column."""
     return cells.codes.nbytes + _DISTINCT_CELL_BYTES * len(cells.distinct)
+
+
+def table_bytes(table: FieldTable) -> int:
+    """Estimate the memory of some columns."""
+    number_bytes = sum(column.nbytes for column in table.numbers.values())
+    return number_bytes + sum(map(cells_bytes, table.columns.values()))
+
+
+def header_sets_bytes(headers: HeaderSets) -> int:
+    """Estimate the memory of the headers of some rows."""
+    set_bytes: int = _HEADER_GROWTH * headers.distinct.array.nbytes
+    return set_bytes + headers.codes.nbytes + headers.nanos.nbytes
 
 
 class BlockCache:

@@ -13,13 +13,15 @@ from millstream_server.logs.columns.origins import RowOrigins
 from millstream_server.logs.columns.table import FieldTable, Integers
 from millstream_server.sealing.format.manifest import RowGroup
 from millstream_server.sealing.rows import schema
-from millstream_server.search.scan.block_cache import BlockCache, BlockMemory, cells_bytes
+from millstream_server.search.scan.block_cache import (
+    BlockCache,
+    BlockMemory,
+    header_sets_bytes,
+    table_bytes,
+)
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.record_block import RecordBlock, within
 from millstream_server.search.scan.sealed.segment import SearchedSegment
-
-# A decoded set of headers takes about this many times the size of its bytes.
-_HEADER_GROWTH = 4
 
 
 def is_in_offsets(group: RowGroup, offsets: range) -> bool:
@@ -104,8 +106,7 @@ class SealedBlock(RecordBlock):
         columns = self._columns
         if columns.headers is None:
             columns.headers = self._segment.headers(self.numbers)
-            columns.column_bytes += columns.headers.codes.nbytes + columns.headers.nanos.nbytes
-            columns.column_bytes += _HEADER_GROWTH * columns.headers.distinct.array.nbytes
+            columns.column_bytes += header_sets_bytes(columns.headers)
         return columns.headers
 
     @cached_property
@@ -130,8 +131,7 @@ class SealedBlock(RecordBlock):
                 return FieldTable(self.row_count, columns, numbers)
         table = self._segment.fields(self.numbers, names, as_numbers)
         self._columns.fields.append(_ReadFields(frozenset(names), table))
-        self._columns.column_bytes += sum(map(cells_bytes, table.columns.values()))
-        self._columns.column_bytes += sum(column.nbytes for column in table.numbers.values())
+        self._columns.column_bytes += table_bytes(table)
         return table
 
     def stored_nanos(self) -> Integers | None:

@@ -4,7 +4,6 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from itertools import pairwise
-from typing import Any
 
 from msgspec import msgpack
 
@@ -16,7 +15,7 @@ from millstream_server.sealing.format.manifest import (
     RangeReader,
     UndecodableBatch,
 )
-from millstream_server.sealing.parquet.reader import LruCache, ReadCache, SealedFile
+from millstream_server.sealing.parquet.reader import ReadCache, SealedFile
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.messages import (
     SCAN_VERSION,
@@ -26,24 +25,23 @@ from millstream_server.search.scan.messages import (
 )
 from millstream_server.search.scan.scan import scan
 from millstream_server.search.scan.sealed.read_ahead import GROUPS_PER_DOWNLOAD
-from millstream_server.search.scan.sealed.segment import SearchedSegment
+from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.sealed.source import SealedRecordSource
 from millstream_server.search.scan.source import UnreadableError
 from millstream_server.storage.model.errors import NewerFormatError
 
-_SUMMARY_CACHE_BYTES = 32 << 20
 _decode_cached = msgpack.Decoder(CachedRanges).decode
 
 
 class SealedScanner:
-    """Keeps footers, summaries and partly scanned row groups between tasks, but no open file, which
-    would occupy disk space after its deletion."""
+    """Keeps footers, summaries, small columns and partly scanned row groups between tasks, but no
+    open file, which would occupy disk space after its deletion."""
 
     def __init__(self, files: Files, blocks: BlockCache | None = None) -> None:
         self._files = files
         self._cache = ReadCache()
         self._blocks = BlockCache() if blocks is None else blocks
-        self._summaries: LruCache[Any] = LruCache(_SUMMARY_CACHE_BYTES)
+        self._segments = SegmentCache()
 
     def scan(self, task: pb.ScanTask, is_late: Callable[[], bool]) -> pb.ScanResult:
         """Scan a chunk. Raises UnreadableError and OSError."""
@@ -64,7 +62,7 @@ class SealedScanner:
             file = SealedFile(parquet, self._cache)
         except (CorruptFileError, NewerFormatError) as error:
             raise UnreadableError(str(error)) from error
-        segment = SearchedSegment(file, index, self._summaries)
+        segment = SearchedSegment(file, index, self._segments)
         response = _scan_segment(segment, self._blocks, request, is_late)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(

@@ -50,6 +50,7 @@ from millstream_server.sealing.parquet.derived import (
 from millstream_server.sealing.parquet.reader import LruCache, SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.schema import Rows
+from millstream_server.search.scan.block_cache import header_sets_bytes, table_bytes
 from millstream_server.search.scan.compiled import compiled
 from millstream_server.search.scan.messages import ScanFilter
 from millstream_server.search.scan.prefilter.index_lookup import lookup_for
@@ -60,6 +61,8 @@ T = TypeVar("T")
 # Decoded summaries take up to about this many times the memory of their bytes.
 _SUMMARY_GROWTH = 12
 _ENTRY_BYTES = 4096
+_SUMMARY_CACHE_BYTES = 32 << 20
+_SMALL_COLUMN_CACHE_BYTES = 32 << 20
 # A refresh copies the whole file. It pays if at least this share of the row groups are suspects.
 _REFRESHED_SHARE_MIN = 0.1
 
@@ -68,15 +71,25 @@ class _NoSummariesError(Exception):
     """The summaries are missing or outdated."""
 
 
+class SegmentCache:
+    """The decoded parts of sealed segments that successive searches share. Entries are found by the
+    digest of their file, so they are never stale."""
+
+    def __init__(self) -> None:
+        self.summaries: LruCache[Any] = LruCache(_SUMMARY_CACHE_BYTES)
+        #: Headers and field columns. They have a limit of their own, so that a long scan cannot
+        #: evict the summaries.
+        self.small_columns: LruCache[Any] = LruCache(_SMALL_COLUMN_CACHE_BYTES)
+
+
 class SearchedSegment:
     """A Parquet file and its search index. The methods raise UnreadableError and OSError, or for
     an archived segment NotCachedError."""
 
-    def __init__(
-        self, file: SealedFile, index: RangeReader | None, summaries: LruCache[Any]
-    ) -> None:
+    def __init__(self, file: SealedFile, index: RangeReader | None, cache: SegmentCache) -> None:
         self._file = file
-        self._summaries = summaries
+        self._summaries = cache.summaries
+        self._small_columns = cache.small_columns
         self.file_id = file.id
         self.groups = file.groups
         self.groups_in = file.groups_in
@@ -102,8 +115,14 @@ class SearchedSegment:
 
     def headers(self, groups: Sequence[int]) -> HeaderSets:
         """Return the headers of some row groups."""
+
+        def load() -> tuple[HeaderSets, int]:
+            headers = self._file.read_header_sets(groups)
+            return headers, header_sets_bytes(headers) + _ENTRY_BYTES
+
         with self._reading(groups, [schema.HEADERS]):
-            return self._file.read_header_sets(groups)
+            headers: HeaderSets = self._small_columns.get((self.file_id, tuple(groups)), load)
+        return headers
 
     def numbers(self, groups: Sequence[int], name: str) -> Numbers:
         """Return a record column of integers."""
@@ -121,8 +140,7 @@ class SearchedSegment:
         columns = self.columns_for(names)
         if not columns:
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
-        arrays = self.read(groups, stored_names(columns))
-        table = from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
+        table = self._stored_table(groups, columns, as_numbers)
         outdated = self._outdated_rows(groups)
         return _with_irregular(table, outdated) if len(outdated) else table
 
@@ -204,6 +222,22 @@ class SearchedSegment:
         nanos = nanos.copy()
         nanos[outdated] = line_nanos(ParsedLines(lines), sort_ms[outdated])
         return nanos
+
+    def _stored_table(
+        self, groups: Sequence[int], columns: Sequence[FieldColumn], as_numbers: Collection[str]
+    ) -> FieldTable:
+        names = stored_names(columns)
+
+        def load() -> tuple[FieldTable, int]:
+            arrays = self._file.read_groups(groups, names)
+            stored = pa.Table.from_arrays([*arrays.values()], [*arrays])
+            table = from_arrow(columns, stored, as_numbers)
+            return table, table_bytes(table) + _ENTRY_BYTES
+
+        key = self.file_id, tuple(groups), frozenset(names), frozenset(as_numbers)
+        with self._reading(groups, names):
+            table: FieldTable = self._small_columns.get(key, load)
+        return table
 
     @property
     def _suspect_numbers(self) -> Collection[int]:

@@ -15,11 +15,10 @@ from millstream_server.sealing.columns.schema import STANDARD_FIELDS
 from millstream_server.sealing.columns.streams.counts import StreamCount, count_streams
 from millstream_server.sealing.format.jobs import VerifyJob
 from millstream_server.sealing.parquet import derived
-from millstream_server.sealing.parquet.reader import LruCache
 from millstream_server.sealing.worker import row_output
 from millstream_server.search.scan.block_cache import BlockCache
 from millstream_server.search.scan.sealed.block import SealedBlock
-from millstream_server.search.scan.sealed.segment import SearchedSegment
+from millstream_server.search.scan.sealed.segment import SearchedSegment, SegmentCache
 from millstream_server.search.scan.selected_rows import ScanContext, SelectedRows
 from tests.fakes.odd_lines import Records, extract, odd_lines
 from tests.fakes.sealed_files import NOW_MS, Batches, Disk
@@ -49,9 +48,7 @@ def seal(disk, lines):
 
 
 def opened(disk, source):
-    return SearchedSegment(
-        disk.open(source), disk.files.open(source.paths.index), LruCache(1 << 24)
-    )
+    return SearchedSegment(disk.open(source), disk.files.open(source.paths.index), SegmentCache())
 
 
 def cells_of(line):
