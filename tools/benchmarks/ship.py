@@ -27,6 +27,7 @@ _FORMATS = {
     '"Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"',
     "plain text": "{at:%F %T.%f} INFO shop.orders: order {id} was paid after {size} ms",
     "text without times": "order {id} was paid after {size} ms, with the receipt {trace:x}",
+    "CRI": "{at:%FT%T.%f}123Z stdout F INFO order {id} was paid after {size} ms",
     "Docker": '{{"log":"INFO order {id} was paid after {size} ms\\n","stream":"stdout",'
     '"time":"{at:%FT%T.%f}123Z"}}',
 }

@@ -5,17 +5,39 @@ gets the header ``stream=stderr``.
 """
 
 import re
-from collections.abc import Hashable, Iterator, Sequence
-from itertools import repeat
-from operator import contains
+from collections.abc import Hashable, Mapping
+from functools import partial
+from itertools import compress
+from operator import itemgetter, methodcaller
 from typing import NamedTuple
 
-from millstream_server.logs.line.layers import unwrap
+import msgspec
+
+from millstream_server.logs.entries.sparse_columns import (
+    decoded_by,
+    found_by,
+    mapped,
+    where,
+    without,
+)
+from millstream_server.logs.line.formats.pairs import QUOTED
+from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.line.layers import compiled_formats, unwrap
 
 Headers = tuple[tuple[str, bytes], ...]
-_CRI = re.compile(r"[-+:.\dTZ]{20,40}+ std")
-_WRAPPER_STARTS = ('{"log"', "[pod/")
-_COMPOSE_BAR = " |"
+#: Matches the start of every line of Docker, kubectl, CRI and Compose.
+may_be_wrapped = re.compile(r'\{"log"|\[pod/|[-+:.\dTZ]{20,40}+ std|[\w.-]++ ++\|').match
+# For each text format, the part of a match that determines the stream, the prefix and the headers.
+_SHARED_PARTS = {
+    "cri": itemgetter("stream", "logtag"),
+    "kubectl": itemgetter(0),
+    "compose": itemgetter(0),
+}
+# Whether the parser removes rsyslog's colours depends on other escapes, so it reads those lines.
+_USUAL_DOCKER = re.compile(
+    rf'(?!.*#033)\{{"log": ?(?P<log>"{QUOTED}")(?P<shared>,.*)"time": ?"[-+:.\w]*+"\}}'
+)
+_decode_string = msgspec.json.Decoder(str).decode
 _DOCKER_FIELDS = {"log", "stream", "time", "attrs"}
 _STREAMS: dict[str, Headers] = {name: (("stream", name.encode()),) for name in ("stdout", "stderr")}
 _HEADERS_BYTES_MAX = 2048
@@ -36,7 +58,7 @@ class UnwrappedLine(NamedTuple):
 
 def container_line(text: str) -> UnwrappedLine | None:
     """Return the line inside a container's wrapper, or None if there is no such wrapper."""
-    if not (text.startswith(_WRAPPER_STARTS) or _COMPOSE_BAR in text or _CRI.match(text)):
+    if not may_be_wrapped(text):
         return None
     layer = unwrap(text)
     if layer is None or layer.inner is None:
@@ -65,15 +87,40 @@ def container_line(text: str) -> UnwrappedLine | None:
     )
 
 
-def each_may_be_wrapped(texts: Sequence[str]) -> Iterator[bool]:
-    """Return False for each text that surely has no wrapper, with loops that run in C."""
-    signs = zip(
-        map(str.startswith, texts, repeat(_WRAPPER_STARTS)),
-        map(contains, texts, repeat(_COMPOSE_BAR)),
-        map(_CRI.match, texts),
-        strict=True,
+def container_lines(texts: Mapping[int, str]) -> tuple[dict[int, str], dict[int, UnwrappedLine]]:
+    """Like ``container_line`` for a sparse column of texts that may be wrapped, but omits partial
+    and unusual lines. Returns the text of each line, and an example with the same wrapper."""
+    matches = found_by(_USUAL_DOCKER.fullmatch, texts)
+    inner_texts = _whole_docker_lines(mapped(itemgetter("log"), matches))
+    shared_parts: list[Hashable] = list(
+        map(itemgetter("shared"), map(matches.__getitem__, inner_texts))
     )
-    return map(any, signs)
+    remaining = texts
+    for compiled in compiled_formats(only_wrappers=True):
+        if shared_part_of := _SHARED_PARTS.get(compiled.format.name):
+            remaining = without(remaining, matches)
+            matches = found_by(compiled.pattern.match, remaining)
+            prefixes = map(re.Match.group, matches.values())
+            rests = map(str.removeprefix, map(texts.__getitem__, matches), prefixes)
+            inner_texts.update(zip(matches, rests, strict=True))
+            shared_parts += map(shared_part_of, matches.values())
+    examples = {}
+    for part, index in dict(zip(shared_parts, inner_texts, strict=True)).items():
+        example = container_line(texts[index])
+        if example and not example.is_partial:
+            examples[part] = example
+    wrappers = found_by(examples.get, dict(zip(inner_texts, shared_parts, strict=True)))
+    if len(wrappers) < len(inner_texts):
+        inner_texts = dict(compress(inner_texts.items(), map(examples.get, shared_parts)))
+    return inner_texts, wrappers
+
+
+def _whole_docker_lines(strings: Mapping[int, str]) -> dict[int, str]:
+    """Decode JSON strings, and return the lines that they complete."""
+    texts = decoded_by(_decode_string, strings)
+    if "\x1b" in "".join(texts.values()):
+        texts = mapped(partial(COLOUR.sub, ""), texts)
+    return mapped(methodcaller("rstrip", "\r\n"), where(methodcaller("endswith", "\n"), texts))
 
 
 def headers_bytes(headers: Headers) -> int:

@@ -15,6 +15,7 @@ from itertools import compress, repeat
 from operator import contains, or_
 from typing import NamedTuple
 
+from millstream_server.logs.entries.joining import PYTHON_HEADING
 from millstream_server.logs.line.layers import recognize
 
 # A joined entry keeps only its first envelope, so lines that differ in these are not joined.
@@ -26,7 +27,6 @@ _SENDER_FIELDS = {
 _MESSAGE = re.compile(r'"MESSAGE" ?: ?"(?:[^"\\]++|\\.)*+(?=")')
 # rsyslog writes a tab as #011.
 _TAB = "#011"
-_PYTHON_HEADING = " call last):"
 _FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at ))")
 
 
@@ -49,12 +49,12 @@ class LineEnvelope(NamedTuple):
 
 def may_have_trace(text: str) -> bool:
     """Return False if no envelope in a text begins a stack trace. This is the fast path."""
-    return _PYTHON_HEADING in text or _FRAME.search(text) is not None
+    return any(each_may_have_trace([text]))
 
 
 def each_may_have_trace(texts: Sequence[str]) -> Iterator[bool]:
     """Like ``may_have_trace`` for each text, with loops that run in C."""
-    has_heading = map(contains, texts, repeat(_PYTHON_HEADING))
+    has_heading = map(contains, texts, repeat(PYTHON_HEADING))
     return map(or_, has_heading, map(bool, map(_FRAME.search, texts)))
 
 

@@ -87,9 +87,10 @@ _SLOW_QUERY = "# Time: "
 _SLOW_QUERY_USER = "# User@Host: "
 # The line of PostgreSQL that continues another has this after its label, such as DETAIL.
 _POSTGRESQL_PART = ":  "
-_PYTHON_HEADING = " call last):"
-# A line with a time that begins like this is an event.
-_EVENT_START = re.compile(r"[{0-9]")
+#: The heading of a Python traceback ends with this.
+PYTHON_HEADING = " call last):"
+#: Matches a line that cannot continue an entry if it has a time. This is the fast path.
+surely_starts_entry = re.compile(rf"[{{0-9](?!.*{_POSTGRESQL_PART})", re.DOTALL).match
 # Matches every line that starts a trace or that may continue an ordinary line.
 _ANY_SIGN = re.compile(
     "|".join(
@@ -269,39 +270,14 @@ class LineJoiner:
         return True
 
 
-def surely_starts_entry(text: str) -> bool:
-    """Return True if a line that has a time cannot continue an entry. This is the fast path."""
-    return (text[0] == "{" or text[0].isdigit()) and _POSTGRESQL_PART not in text
-
-
-def are_unrelated(only_line: str, text: str) -> bool:
-    """Return True if a line cannot continue an entry of one line. This is the other fast path."""
-    return not (
-        _ANY_SIGN.match(text, 0, _EXAMINED_CHARS)
-        or _ANY_SIGN.match(only_line, 0, _EXAMINED_CHARS)
-        or _POSTGRESQL_PART in text
-        or "\t" in only_line
-        or _PYTHON_HEADING in text
-        or _PYTHON_HEADING in only_line
-    )
-
-
-def each_follows_single_line(texts: Sequence[str], times: Sequence[int | None]) -> list[bool]:
-    """Return True for each line that begins an entry if the line before it is a whole entry. This
-    applies both fast paths, with loops that run in C."""
-    lacks_part = list(map(not_, map(contains, texts, repeat(_POSTGRESQL_PART))))
-    starts = list(map(all, zip(times, map(_EVENT_START.match, texts), lacks_part, strict=True)))
-    if all(starts):
-        return starts
-    signs = map(_ANY_SIGN.match, texts, repeat(0), repeat(_EXAMINED_CHARS))
-    headings = map(contains, texts, repeat(_PYTHON_HEADING))
-    lacks_sign = list(map(not_, map(any, zip(signs, headings, strict=True))))
-    lacks_tab = list(map(not_, map(contains, texts, repeat("\t"))))
-    # The last two columns describe the line before.
-    conditions = zip(
-        lacks_sign, lacks_part, [False, *lacks_sign], [False, *lacks_tab], strict=False
-    )
-    return list(map(or_, starts, map(all, conditions)))
+def each_is_unrelated(texts: Sequence[str]) -> list[bool]:
+    """Return True for each line that cannot continue an entry which has only the line before it.
+    This is the other fast path, with loops that run in C."""
+    signs = map(bool, map(_ANY_SIGN.match, texts, repeat(0), repeat(_EXAMINED_CHARS)))
+    has_sign = list(map(or_, signs, map(contains, texts, repeat(PYTHON_HEADING))))
+    may_continue = map(or_, has_sign, map(contains, texts, repeat(_POSTGRESQL_PART)))
+    may_be_continued = map(or_, has_sign, map(contains, texts, repeat("\t")))
+    return list(map(not_, map(or_, may_continue, [True, *may_be_continued])))
 
 
 def is_trace_line(text: str) -> bool:

@@ -12,22 +12,22 @@ four lines of a container's log become two entries, each with the header ``strea
 ``joining`` decides which lines belong together, and ``timeline`` supplies the timestamps. Only the
 next line shows that an entry is complete, so the reader holds the last entry of each stream.
 
-Most lines are whole entries. Loops that run in C find the *runs* of such lines, which then stay
-together as columns. Only the other lines, and the two ends of a run, are examined one by one.
+Most lines are whole entries. ``runs`` finds the *runs* of such lines, which then stay together as
+columns. Only the lines between the runs are examined one by one.
 """
 
 from collections import deque
 from collections.abc import Hashable, Iterable, Sequence
 from datetime import UTC, tzinfo
+from functools import partial
 from itertools import islice, repeat
-from operator import itemgetter, le, not_
+from operator import add, attrgetter, itemgetter
 from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
     Headers,
     UnwrappedLine,
     container_line,
-    each_may_be_wrapped,
     headers_bytes,
 )
 from millstream_server.logs.entries.cut_lines import ContainerLine, CutLineAssembler
@@ -40,12 +40,12 @@ from millstream_server.logs.entries.envelopes import (
 )
 from millstream_server.logs.entries.joining import (
     LineJoiner,
-    are_unrelated,
-    each_follows_single_line,
+    each_is_unrelated,
     is_trace_line,
     surely_starts_entry,
 )
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine
+from millstream_server.logs.entries.runs import RunFinder
 from millstream_server.logs.entries.split_ids import SplitIds
 from millstream_server.logs.entries.timeline import SourceTimeline
 from millstream_server.logs.line.split_lines import SPLIT_HEADER, pieces_of
@@ -119,6 +119,7 @@ class _EntryRun(NamedTuple):
 
     offsets: Sequence[int]
     texts: Sequence[str]
+    wrappers: Sequence[UnwrappedLine]
     times_ms: Sequence[int | None]
     arrived_ms: int
 
@@ -129,13 +130,19 @@ class _EntryRun(NamedTuple):
     def drafts(self) -> list[_EntryDraft]:
         """Return a draft for each line."""
         arrivals = repeat(self.arrived_ms)
-        return list(map(_EntryDraft, self.offsets, self.texts, self.times_ms, arrivals))
+        drafts = list(map(_EntryDraft, self.offsets, self.texts, self.times_ms, arrivals))
+        for draft, wrapper in zip(drafts, self.wrappers, strict=True):
+            if wrapper.stream is not None:
+                draft.unwrap(wrapper._replace(text=draft.lines[0]))
+        return drafts
 
     def entries(self, times_ms: Sequence[int]) -> Iterable[TextEntry]:
         """Return the entries, given their completed times."""
-        values = map(str.encode, self.texts, repeat("utf-8"), repeat("replace"))
+        texts = map(add, map(attrgetter("prefix"), self.wrappers), self.texts)
+        headers = map(attrgetter("headers"), self.wrappers)
+        values = map(str.encode, texts, repeat("utf-8"), repeat("replace"))
         # The constructor of a named tuple is written in Python.
-        return map(tuple.__new__, repeat(TextEntry), zip(values, times_ms, repeat(())))
+        return map(tuple.__new__, repeat(TextEntry), zip(values, times_ms, headers, strict=True))
 
 
 class EntryReader:
@@ -232,65 +239,59 @@ class EntryReader:
             del split_ids[offset]
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
-        offsets = list(map(itemgetter(0), lines))
         texts = list(map(itemgetter(1), lines))
         portion = "\n".join(texts)
         self._timeline.preview(portion, now_ms)
-        has_traces = bool(self._traces) or may_have_trace(portion)
+        trace_signs = [False] * len(texts)
+        if may_have_trace(portion):
+            trace_signs = list(each_may_have_trace(texts))
         if len(texts) < _BULK_LINES_MIN or self._splitter.split_ids:
-            times = list(map(self._timeline.read, texts, repeat(now_ms)))
-            extends_run = [False] * (len(texts) + 1)
+            for (offset, text), has_trace_sign in zip(lines, trace_signs, strict=True):
+                time_ms = self._timeline.read(text, now_ms)
+                self._add_line(_EntryDraft(offset, text, time_ms, now_ms), has_trace_sign)
         else:
-            times = self._timeline.read_all(texts, now_ms)
-            extends_run = [*self._each_extends_run(texts, times, has_traces), False]
+            self._add_in_bulk(list(map(itemgetter(0), lines)), texts, now_ms, trace_signs)
+        self._splitter.invalid_lines.clear()
+
+    def _add_in_bulk(
+        self, offsets: list[int], texts: list[str], now_ms: int, trace_signs: list[bool]
+    ) -> None:
+        times = self._timeline.read_all(texts, now_ms)
+        finder = RunFinder(
+            texts,
+            times,
+            partial(self._timeline.each_states_time, now_ms=now_ms),
+            # A character takes up to four bytes, and an entry of half the limit may need pieces.
+            chars_max=self._bytes_max // 8,
+            trace_signs=trace_signs,
+        )
         index = 0
         while index < len(texts):
             draft = _EntryDraft(offsets[index], texts[index], times[index], now_ms)
-            self._add_line(draft, has_traces)
-            index += 1
-            if extends_run[index] and self._is_single_line(draft):
-                # The last line of a run may continue, so it becomes a draft.
-                run = slice(index, extends_run.index(False, index) - 1)
-                if run.stop > run.start:
-                    del self._open[None]
-                    self._drafts.append(_EntryRun(offsets[run], texts[run], times[run], now_ms))
-                    index = run.stop
-        self._splitter.invalid_lines.clear()
-
-    def _each_extends_run(
-        self, texts: Sequence[str], times: Sequence[int | None], has_traces: bool
-    ) -> Iterable[bool]:
-        """Return True for each line that begins a plain entry if it follows a whole entry."""
-        is_bare = list(map(not_, each_may_be_wrapped(texts)))
-        if not any(is_bare):
-            return is_bare
-        conditions: list[Iterable[object]] = [
-            is_bare,
-            each_follows_single_line(texts, times),
-            map(str.strip, texts),
-            # A character takes up to four bytes, and an entry of half the limit may need pieces.
-            map(le, map(len, texts), repeat(self._bytes_max // 8)),
-        ]
-        if has_traces:
-            conditions.append(map(not_, each_may_have_trace(texts)))
-        return map(all, zip(*conditions, strict=True))
+            self._add_line(draft, trace_signs[index])
+            run = finder.run_after(index, self._is_single_line(draft))
+            if wrappers := finder.wrappers[run]:
+                for stream in set(map(attrgetter("stream"), wrappers)):
+                    self._open.pop(stream, None)
+                self._drafts.append(
+                    _EntryRun(offsets[run], finder.texts[run], wrappers, times[run], now_ms)
+                )
+            index = run.stop
 
     def _is_single_line(self, draft: _EntryDraft) -> bool:
-        """Return True if a line that was just added is a whole entry so far, and has no wrapper."""
-        return self._open.get(None) is draft and len(draft.lines) == 1 and not self._traces
+        """Return True if a line that was just added is a whole entry so far."""
+        return self._open.get(draft.stream) is draft and len(draft.lines) == 1 and not self._traces
 
-    def _add_line(self, draft: _EntryDraft, has_traces: bool) -> None:
+    def _add_line(self, draft: _EntryDraft, has_trace_sign: bool) -> None:
         draft.split_id = self._splitter.split_ids.get(draft.offset, "")
         if wrapped := container_line(draft.lines[0]):
             self._add_wrapped(draft, wrapped)
-        elif not (has_traces and self._add_enveloped(draft)):
+        elif not ((has_trace_sign or self._traces) and self._add_enveloped(draft)):
             self._add(draft)
 
     def _add_enveloped(self, line: _EntryDraft) -> bool:
         """Add a line of syslog or the journal if its sender is writing a stack trace."""
         text = line.lines[0]
-        if not (self._traces or may_have_trace(text)):
-            return False
         for sender in list(self._traces):
             draft = self._open.get(sender)
             if not (draft and _are_close(draft, line)) or len(self._traces) > _TRACES_MAX:
@@ -368,10 +369,13 @@ class EntryReader:
 
     def _join(self, draft: _EntryDraft, line: _EntryDraft) -> bool:
         text = line.lines[0]
-        if len(draft.lines) == 1 and are_unrelated(draft.lines[0], text):
+        if len(draft.lines) == 1 and each_is_unrelated([draft.lines[0], text])[1]:
             return False
         size = draft.size + len(draft.blank_lines) + 1 + line.size
         if size > self._bytes_max or line.split_id:
+            return False
+        has_time = self._states_time(line)
+        if has_time and surely_starts_entry(text):
             return False
         joiner = draft.joiner = draft.joiner or LineJoiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
@@ -379,7 +383,7 @@ class EntryReader:
             line.offset = draft.last_offset
             line.envelope = draft.last_envelope
             return False
-        if not joiner.accepts(text, self._states_time(line)):
+        if not joiner.accepts(text, has_time):
             return False
         draft.lines.append(draft.blank_lines + text)
         draft.size = size

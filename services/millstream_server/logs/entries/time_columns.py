@@ -6,17 +6,30 @@ converts one example of each minute, and only the seconds are added here. For ex
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import tzinfo
 from functools import cache, partial
 from itertools import compress, count, repeat
 from operator import add, itemgetter, mul
-from typing import Any
 
 import msgspec
 
-from millstream_server.logs.line.formats.times import TIME, matched_time_ns
-from millstream_server.logs.line.line_time import BEFORE_TIME, decode_json_times
+from millstream_server.logs.entries.sparse_columns import (
+    decoded_by,
+    filled,
+    found_by,
+    where,
+    without,
+)
+from millstream_server.logs.line.formats.pairs import WHOLE_LOGFMT
+from millstream_server.logs.line.formats.times import EPOCH, TIME, matched_time_ns
+from millstream_server.logs.line.layers import compiled_formats
+from millstream_server.logs.line.line_time import (
+    BEFORE_TIME,
+    MAY_HAVE_TIME,
+    TIME_KEYS,
+    decode_json_times,
+)
 
 #: Converts a match of ``TIME`` to nanoseconds, or returns None if it is no valid time.
 TimeConverter = Callable[[re.Match[str]], int | None]
@@ -25,18 +38,38 @@ _NS_PER_MS = 1_000_000
 # Stays negative when the seconds are added.
 _INVALID_MINUTE_MS = -(10**6)
 _first_three_digits = itemgetter(slice(1, 4))
+# The milliseconds since 1970 have this many digits.
+_EPOCH_MS_DIGITS = 13
+_TIME_KEY = rf"(?:{'|'.join(TIME_KEYS)})="
+# The value of the only pair with a time, in a line of logfmt.
+_LOGFMT_TIME = re.compile(
+    rf'(?:(?!{_TIME_KEY}|t=)[\w.-]++=(?:"[^"\\=]*+"|[^\s"]*+) ++)++'
+    rf'{_TIME_KEY}"?(?P<time>(?<=")[^"]*+|\S*+)(?!.* {_TIME_KEY})'
+)
+# The parser tries the text formats on such a line as it is: it is no JSON, and nothing is hidden.
+_PLAIN_WITH_CLOCK = re.compile(r"(?!\s*+\{|\ufeff|.*\r|.*\x1b|.*#033).*:\d", re.DOTALL)
 
 
-def usual_times_ms(texts: Sequence[str], zone: tzinfo, now_ns: int, day_first: bool) -> list[int]:
-    """Return the time of each line that begins with one, or has one in a member of its JSON. The
-    result for any other line is not positive, and ``line_time_ns`` must decide."""
-    matches = dict(enumerate(map(_leading_time().match, texts)))
-    is_json = list(map(str.startswith, texts, repeat("{")))
-    if any(is_json):
-        members = _first_time_members(list(compress(texts, is_json)))
-        matches.update(zip(compress(count(), is_json), map(TIME.fullmatch, members), strict=True))
+def usual_times_ms(
+    texts: Sequence[str], zone: tzinfo, now_ns: int, day_first: bool
+) -> list[int | None]:
+    """Return the time of each line, or None if it surely has none. The result for an unusual line
+    is not positive, and ``line_time_ns`` must decide."""
     convert = partial(matched_time_ns, zone=zone, reference_ns=now_ns, day_first=day_first)
-    return matched_times_ms(list(matches.values()), convert)
+    lines = dict(enumerate(texts))
+    objects = dict(compress(lines.items(), map(str.startswith, texts, repeat("{"))))
+    members = _first_time_members(objects)
+    matches = found_by(_leading_time().match, without(lines, objects) if objects else lines)
+    matches |= found_by(TIME.fullmatch, members)
+    times_ms: dict[int, int | None] = {}
+    if len(matches) < len(lines):
+        times_ms.update(_epochs_ms(without(members, matches)))
+        others = without(without(lines, matches), members)
+        suspects = where(MAY_HAVE_TIME.search, others)
+        times_ms.update(dict.fromkeys(without(others, suspects)))
+        matches |= found_by(TIME.fullmatch, _time_fields(where(_PLAIN_WITH_CLOCK.match, suspects)))
+    times_ms.update(zip(matches, matched_times_ms(list(matches.values()), convert), strict=True))
+    return filled(times_ms, len(texts), 0)
 
 
 def matched_times_ms(matches: Sequence[re.Match[str] | None], convert: TimeConverter) -> list[int]:
@@ -60,8 +93,9 @@ def matched_times_ms(matches: Sequence[re.Match[str] | None], convert: TimeConve
         else:
             starts_ms[key] = time_ns // _NS_PER_MS - offsets_ms[example]
     times_ms = map(add, map(starts_ms.__getitem__, keys), offsets_ms)
-    by_index = dict(zip(compress(count(), matches), times_ms, strict=True))
-    return list(map(by_index.get, range(len(matches)), repeat(0)))
+    if len(found) == len(matches):
+        return list(times_ms)
+    return filled(dict(zip(compress(count(), matches), times_ms, strict=True)), len(matches), 0)
 
 
 @cache  # Compiling on first use keeps the start of a command fast.
@@ -70,17 +104,35 @@ def _leading_time() -> re.Pattern[str]:
     return re.compile(rf"(?>{BEFORE_TIME.pattern})?(?a:{TIME.pattern})")
 
 
-def _first_time_members(objects: Sequence[str]) -> Iterable[str]:
-    """Return the text of the first of ``TIME_KEYS`` in each object, or nothing."""
-    decoded: list[Any] = []
-    remaining = map(decode_json_times, objects)
-    while len(decoded) < len(objects):
-        try:
-            decoded.extend(remaining)
-        except (ValueError, RecursionError):  # The list keeps the objects before the invalid one.
-            decoded.append(decode_json_times("{}"))
-    present = map(filter, repeat(None), map(msgspec.structs.astuple, decoded))
+def _first_time_members(objects: Mapping[int, str]) -> dict[int, str]:
+    """Return the text of the first of ``TIME_KEYS`` in each object that has one."""
+    decoded = decoded_by(decode_json_times, objects)
+    present = map(filter, repeat(None), map(msgspec.structs.astuple, decoded.values()))
     first_values = list(map(next, present, repeat("")))
-    are_texts = map(isinstance, first_values, repeat(str))
-    by_index = dict(compress(enumerate(first_values), are_texts))
-    return map(by_index.get, range(len(objects)), repeat(""))
+    return decoded_by(str, dict(compress(zip(decoded, first_values, strict=True), first_values)))
+
+
+def _epochs_ms(texts: Mapping[int, str]) -> dict[int, int]:
+    """Return the time of each text that is a number of seconds, or of a smaller unit."""
+    matches = found_by(EPOCH.fullmatch, texts)
+    digits = map("".join, map(re.Match.groups, matches.values(), repeat("")))
+    padded = map(str.ljust, digits, repeat(_EPOCH_MS_DIGITS), repeat("0"))
+    times_ms = map(int, map(itemgetter(slice(_EPOCH_MS_DIGITS)), padded))
+    return dict(zip(matches, times_ms, strict=True))
+
+
+def _time_fields(texts: Mapping[int, str]) -> dict[int, str]:
+    """Return the time field of each line whose outermost format has one."""
+    logfmt = where(WHOLE_LOGFMT.fullmatch, texts)
+    fields = found_by(itemgetter("time"), found_by(_LOGFMT_TIME.match, logfmt))
+    remaining = without(texts, logfmt)
+    if not remaining:
+        return fields
+    for compiled in compiled_formats(only_wrappers=False):
+        if matches := found_by(compiled.pattern.match, remaining):
+            remaining = without(remaining, matches)
+            groups = compiled.pattern.groupindex
+            # A format with JSON applies only if that is valid.
+            if "time" in groups and "_json" not in groups:
+                fields |= found_by(itemgetter("time"), matches)
+    return fields

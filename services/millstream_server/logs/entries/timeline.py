@@ -5,10 +5,10 @@ both arrived together. When daylight saving time ends, the local time 02:10 occu
 with that time belongs to the second pass if it follows a line of 02:55.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone, tzinfo
 from itertools import compress, count, groupby, repeat
-from operator import floordiv, is_, not_
+from operator import floordiv, is_, not_, or_
 from typing import cast
 
 from millstream_server.logs.entries.day_order import is_day_first
@@ -75,24 +75,26 @@ class SourceTimeline:
 
     def read_all(self, texts: Sequence[str], now_ms: int) -> list[int | None]:
         """Like ``read`` for each line. Only the lines without a usual time are read one by one."""
-        usual_ms = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        usual_ms = _zero_for_none(times)
         is_usual = list(map(_TIMES_MS.__contains__, usual_ms))
         if not isinstance(self._zone, timezone):
             minutes = set(map(floordiv, compress(usual_ms, is_usual), repeat(_MINUTE_MS)))
             if any(map(self._second_pass_zone, minutes)):
                 return list(map(self.read, texts, repeat(now_ms)))
-        times: list[int | None] = [*usual_ms]
-        for index in compress(count(), map(not_, is_usual)):
-            if index and is_usual[index - 1]:
-                self._note_usual(usual_ms[index - 1])
+        is_decided = list(map(or_, is_usual, map(is_, times, repeat(None))))
+        start = 0
+        for index in compress(count(), map(not_, is_decided)):
+            self._note_usual(usual_ms[start:index])
             times[index] = self.read(texts[index], now_ms)
-        if is_usual[-1]:
-            self._note_usual(usual_ms[-1])
+            start = index + 1
+        self._note_usual(usual_ms[start:])
         return times
 
-    def _note_usual(self, time_ms: int) -> None:
-        self._has_format = True
-        self._read_ms = time_ms
+    def _note_usual(self, times_ms: list[int]) -> None:
+        if last_ms := next(filter(None, reversed(times_ms)), None):
+            self._has_format = True
+            self._read_ms = last_ms
 
     def _second_pass_zone(self, minute: int) -> tzinfo | None:
         """Return the zone of the second pass, if the clock passes through a minute twice."""
@@ -104,6 +106,11 @@ class SourceTimeline:
     def states_time(self, text: str, now_ms: int) -> bool:
         """Return True if a text has a time, without affecting the times of later lines."""
         return line_time_ns(text, self._zone, now_ms * _NS_PER_MS) is not None
+
+    def each_states_time(self, texts: Sequence[str], now_ms: int) -> Iterable[bool]:
+        """Like ``states_time`` for each text, but returns False for an unusual time."""
+        times = usual_times_ms(texts, self._zone, now_ms * _NS_PER_MS, self._day_first)
+        return map(_TIMES_MS.__contains__, _zero_for_none(times))
 
     def complete(
         self, times: list[int | None], arrivals: list[int], following_ms: int | None
@@ -117,10 +124,11 @@ class SourceTimeline:
             start = len(completed)
             end = start + len(list(group))
             if are_missing:
-                for arrived_ms in arrivals[start:end]:
+                for arrived_ms, together in groupby(arrivals[start:end]):
+                    size = len(list(together))
                     inherits = arrived_ms - self._last_arrived_ms < _INHERITANCE_MS
-                    completed.append(self._last_ms if inherits else arrived_ms)
-                    guessed += not inherits
+                    completed += [self._last_ms if inherits else arrived_ms] * size
+                    guessed += 0 if inherits else size
                 continue
             stated = cast("list[int]", times[start:end])
             if guessed:
@@ -132,6 +140,11 @@ class SourceTimeline:
         if guessed and following_ms is not None:
             _limit_last(completed, guessed, following_ms)
         return completed
+
+
+def _zero_for_none(times: list[int | None]) -> list[int]:
+    zeros: dict[int | None, int] = {None: 0}
+    return cast("list[int]", list(map(zeros.get, times, times)))
 
 
 def _limit_last(times: list[int], last_count: int, limit_ms: int) -> None:

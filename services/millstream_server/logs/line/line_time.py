@@ -32,7 +32,13 @@ _NAMED = rf'(?:{"|".join(TIME_KEYS)}|t)="?'
 #: The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
 BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
 _LATER_PAIR = re.compile(rf" {_NAMED}")
-_MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5}(?:[-T ]\d|\d{3}))")
+#: Finds a part of every time in a line, but no IPv4 address, and few hexadecimal IDs.
+MAY_HAVE_TIME = re.compile(
+    r"\d(?::\d\d?[:.]\d"  # 12:00:07
+    r"|(?<=[-/.]\d)\d[-T_ ]{1,3}\d\d?\.\d\d[:.]\d"  # 2026-01-31-12.00.07
+    r"|\d{5}[-T ]\d"  # 20260131T120007
+    r"|\d{8,19}+(?![a-df]|e[\da-f]{3}))"  # 1769860800
+)
 _HEADING = re.compile(
     r"[-=#* ]*+(?:(?:start|end)[-_ ]?(?:date|time)|(?:\w++ )?(?:started|ended|finished|completed))"
     r"(?: at| on)?:? ++",
@@ -61,7 +67,7 @@ def line_time_ns(
         before = BEFORE_TIME.match(text)
         if found := (before and TIME.match(text, before.end())) or TIME.match(text):
             return matched_time_ns(found, zone, reference_ns, day_first)
-    if not _MAY_HAVE_TIME.search(text):
+    if not MAY_HAVE_TIME.search(text):
         return None
     return _time_in_layers(visible_text(text), zone, reference_ns, day_first)
 

@@ -71,8 +71,8 @@ TIME_SYNTAX = _GROUP.sub(
     "(?:",
     rf"(?>{_CTIME}(?:{_MINUTES[2]}){_SECONDS}(?: \d{{4}}\b)?|(?:{_ANY_MINUTE}){_SECONDS})",
 )
-# Seconds, milliseconds, microseconds or nanoseconds, from 2001 to 2128.
-_EPOCH = re.compile(r"([1-4]\d{9}(?:\d{3}){0,3})(?:\.(\d{1,20}))?|([1-4])\.(\d{1,20})[eE]\+?0?9")
+#: Seconds, milliseconds, microseconds or nanoseconds, from 2001 to 2128.
+EPOCH = re.compile(r"([1-4]\d{9}(?:\d{3}){0,3})(?:\.(\d{1,20}))?|([1-4])\.(\d{1,20})[eE]\+?0?9")
 _LEAP_YEAR_GAP_MAX = 8
 
 
@@ -113,7 +113,7 @@ def matched_time_ns(
 
 
 def _epoch_ns(text: str) -> int | None:
-    found = _EPOCH.fullmatch(text)
+    found = EPOCH.fullmatch(text)
     return int("".join(found.groups(""))[:19].ljust(19, "0")) if found else None
 
 

@@ -2,6 +2,7 @@
 
 import sys
 from datetime import UTC
+from functools import partial
 from random import Random
 from zoneinfo import ZoneInfo
 
@@ -26,6 +27,9 @@ TIMES = [
     "25/Oct/2026:0{hour}:{minute}:{second} +0200",
     "{hour}/10/2026 01:{minute}:{second}",
     "17929{minute}{second}{hour}",
+    "17929{minute}{second}{hour}.{fraction}",
+    "1.7929{minute}e9",
+    "25/Oct/2026:0{hour}:{minute}:{second}.123",
 ]
 LINES = [
     "{time} INFO paid",
@@ -38,6 +42,35 @@ LINES = [
     "level=info time={time}",
     "paid at {time}",
     "paid",
+    "paid by 10.0.0.7",
+    "{time}\tERROR\tcart.go:7\tno stock",
+    "{time} | INFO | paid",
+    '{{"level": 30, "time": {time}}}',
+    'level=info ts="{time}" msg=paid',
+    'level=info ts="{time}" msg=paid time=2026-01-05T08:00:00Z',
+    'a="b ts=2026-01-05T08:00:00Z" ts={time}',
+    "level=info msg=paid ts={time}",
+    "[warn] {time} no stock",
+    "\x1b[31mERROR\x1b[0m {time} no stock",
+    "E, [{time} #7] ERROR -- : no stock",
+    'shop:80 10.0.0.7 - - [{time}] "GET / HTTP/1.1" 200 7',
+]
+# Each takes a line and the name of a stream.
+WRAPPERS = [
+    examples.cri,
+    examples.docker,
+    partial(examples.docker, attrs={"app": "cart"}),
+    lambda text, stream: f"{stream}-1  | {text}\n",
+    lambda text, stream: f"[pod/cart/{stream}] {text}\n",
+]
+ODD_WRAPPERS = [
+    *WRAPPERS,
+    partial(examples.cri, partial=True),
+    partial(examples.docker, partial=True),
+    partial(examples.docker, unknown=1),
+    lambda text, stream: examples.docker(text, stream).replace('"time"', '"log": "a", "time"'),
+    lambda text, stream: examples.docker(f"#033[0m{text}", stream),
+    lambda text, stream: f"{text}\n",
 ]
 ODD_LINES = [
     *(entry for entries in examples.ENTRIES.values() for entry in entries),
@@ -71,12 +104,26 @@ def random_source(chance):
     return "\n".join(line() for _ in range(120)).encode(errors="surrogateescape")
 
 
+def random_container_source(chance):
+    usual = chance.choice(WRAPPERS)
+    oddness = chance.choice([0, 0.03, 0.3])
+    switches = chance.choice([0, 0.05, 0.5])
+    streams = ["stdout", "stderr"]
+    lines = []
+    for text in random_source(chance).decode(errors="surrogateescape").split("\n"):
+        if chance.random() < switches:
+            streams.reverse()
+        wrap = chance.choice(ODD_WRAPPERS) if chance.random() < oddness else usual
+        lines.append(wrap(text, streams[0]))
+    return "".join(lines).encode(errors="surrogateescape")
+
+
 def steps_of(data, seed):
     """Return the entries and the reader's state after each portion."""
     chance = Random(seed)
     zone = chance.choice([UTC, ZoneInfo("Europe/Berlin")])
-    source = EntryReader(zone, chance.choice([400, 10**5]), split_seed="seed")
-    size = chance.choice([1_500, 10**6])
+    source = EntryReader(zone, chance.choice([400, 10**5, 10**5]), split_seed="seed")
+    size = chance.choice([1_500, 4_000, 10**6])
     steps = []
     now_ms = NOW_MS
     for start in range(0, len(data), size):
@@ -86,8 +133,9 @@ def steps_of(data, seed):
     return [*steps, source.finish(now_ms)]
 
 
-def test_runs_of_lines_have_the_entries_of_single_lines(monkeypatch):
-    sources = {seed: random_source(Random(seed)) for seed in range(60)}
+@pytest.mark.parametrize("source_of", [random_source, random_container_source])
+def test_runs_of_lines_have_the_entries_of_single_lines(source_of, monkeypatch):
+    sources = {seed: source_of(Random(seed)) for seed in range(60)}
     in_bulk = {seed: steps_of(data, seed) for seed, data in sources.items()}
     monkeypatch.setattr(reader, "_BULK_LINES_MIN", sys.maxsize)
     for seed, data in sources.items():
@@ -107,15 +155,30 @@ def test_merging_the_slices_of_an_upload_changes_no_entry(monkeypatch):
     assert merged == list(map(entries_of, sources))
 
 
-@pytest.mark.parametrize("line", [examples.INFO, f'{{"time": "{examples.NOW}"}}'])
-def test_no_python_function_runs_once_per_line_of_a_usual_source(line):
-    def calls_for(line_count):
+@pytest.mark.parametrize(
+    "lines",
+    [
+        f"{examples.INFO}\n",
+        f'{{"time": "{examples.NOW}"}}\n',
+        '{"ts": 1769860800.123}\n',
+        f"level=info ts={examples.NOW} msg=paid\n",
+        f"[warn] {examples.NOW} no stock\n",
+        f"{examples.NOW} | INFO | paid\n",
+        '10.0.0.7 - - [05/Jan/2026:08:00:00 +0000] "GET / HTTP/1.1" 200 7\n',
+        "paid by 10.0.0.7\n",
+        examples.cri(f"{examples.NOW}\tINFO\tcart.go:7\tpaid", "stderr"),
+        *(wrap("paid", "stdout") + wrap("slow disk", "stderr") for wrap in WRAPPERS),
+    ],
+)
+def test_no_python_function_runs_once_per_line_of_a_usual_source(lines):
+    def calls_for(repetitions):
         events = []
         sys.setprofile(lambda frame, event, argument: events.append(event))
         try:
-            assert len(examples.read(f"{line}\n".encode() * line_count)) == line_count
+            assert len(examples.read(lines * repetitions)) == lines.count("\n") * repetitions
         finally:
             sys.setprofile(None)
         return len(events)
 
+    calls_for(20)  # The first use compiles patterns.
     assert calls_for(300) + 100 > calls_for(600)

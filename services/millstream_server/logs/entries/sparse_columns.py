@@ -1,0 +1,62 @@
+"""Works on some of the lines of a portion, with loops that run in C.
+
+A *sparse column* is a dictionary from the index of a line to a value. For example,
+``where(str.isdigit, {0: "a", 1: "7"})`` is ``{1: "7"}``. Only a function that is written in C
+avoids Python for each line. Arrow is not an option, because ``millstream ship`` runs without it.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from itertools import compress, repeat
+from operator import not_
+from typing import TypeVar, cast
+
+_Value = TypeVar("_Value")
+_Result = TypeVar("_Result")
+
+
+def mapped(
+    function: Callable[[_Value], _Result], column: Mapping[int, _Value]
+) -> dict[int, _Result]:
+    """Return a function's result for each value."""
+    return dict(zip(column, map(function, column.values()), strict=True))
+
+
+def found_by(
+    function: Callable[[_Value], _Result | None], column: Mapping[int, _Value]
+) -> dict[int, _Result]:
+    """Return a function's results that are true, such as the matches of a pattern."""
+    results = list(map(function, column.values()))
+    found = zip(compress(column, results), filter(None, results), strict=True)
+    return cast("dict[int, _Result]", dict(found))
+
+
+def where(test: Callable[[_Value], object], column: Mapping[int, _Value]) -> dict[int, _Value]:
+    """Return the values that pass a test."""
+    return dict(compress(column.items(), map(test, column.values())))
+
+
+def without(column: Mapping[int, _Value], other: Mapping[int, object]) -> dict[int, _Value]:
+    """Return the values of the lines that another column lacks."""
+    return dict(compress(column.items(), map(not_, map(other.__contains__, column))))
+
+
+def decoded_by(decode: Callable[[str], _Result], column: Mapping[int, str]) -> dict[int, _Result]:
+    """Return the result for each value that is valid, and not nested too deeply."""
+    decoded: dict[int, _Result] = {}
+    remaining = zip(column, map(decode, column.values()), strict=True)
+    while True:
+        try:
+            decoded.update(remaining)
+        except (ValueError, RecursionError):
+            continue  # The earlier results are kept, and the iterator has passed the invalid one.
+        return decoded
+
+
+def filled(column: Mapping[int, _Value], size: int, default: _Value) -> list[_Value]:
+    """Return a value for each of ``size`` lines."""
+    return list(map(column.get, range(size), repeat(default)))
+
+
+def values_at(values: list[_Value], indexes: Iterable[int]) -> list[_Value]:
+    """Return the values of some lines."""
+    return list(map(values.__getitem__, indexes))
