@@ -26,6 +26,9 @@ from millstream_server.logs.line.formats.json_object import (
     encode_colons,
 )
 
+# Lines are checked just after their decoding, while the objects are in the processor's cache.
+_SLICE_LINES = 256
+_EMPTY = b"{}"
 _SAMPLE_LINES = 64
 # The lines of the sample are decoded twice, so it takes at most one in this many.
 _SAMPLE_STEP_MIN = 7
@@ -38,21 +41,23 @@ _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=JsonNumber).decod
 
 def decode_objects(values: Sequence[bytes]) -> tuple[JsonObjects, NDArray[np.intp]]:
     """Return the objects that are certainly right, and the indexes of their lines."""
-    objects, failed = _as_structs(values) or _as_dicts(values)
-    objects = objects.without(failed)
-    indexes = np.delete(np.arange(len(values)), list(failed))
-    if failed:
-        values = list(map(values.__getitem__, indexes.tolist()))
-    wrong = set(_inexact(values, objects))
-    return objects.without(wrong), np.delete(indexes, list(wrong))
+    objects, rejected = _as_structs(values) or _as_dicts(values)
+    return objects.without(rejected), np.delete(np.arange(len(values)), list(rejected))
 
 
 def _as_dicts(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]]:
     dicts: list[Fields] = []
-    with suppress(ValueError, RecursionError):  # This is faster, but stops at a line of text.
-        dicts += map(_decode_dict, values)
-    dicts += map(_dict_in, values[len(dicts) :])
-    return JsonObjects(dicts), set(compress(count(), map(not_, dicts)))
+    rejected = set[int]()
+    for start in range(0, len(values), _SLICE_LINES):
+        lines = values[start : start + _SLICE_LINES]
+        decoded: list[Fields] = []
+        with suppress(ValueError, RecursionError):  # This is faster, but stops at a line of text.
+            decoded += map(_decode_dict, lines)
+        decoded += map(_dict_in, lines[len(decoded) :])
+        failed = list(compress(count(), map(not_, decoded)))
+        rejected.update(map(start.__add__, _rejected(lines, decoded, failed)))
+        dicts += decoded
+    return JsonObjects(dicts), rejected
 
 
 def _dict_in(value: bytes) -> Fields:
@@ -66,7 +71,8 @@ def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
     """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
     Returns None if too many lines do not fit."""
     step = max(_SAMPLE_STEP_MIN, len(values) // _SAMPLE_LINES | 1)
-    sample = map(_dict_in, values[::step])
+    # A rare key, such as that of a stack trace, is most likely in the longest line.
+    sample = map(_dict_in, [*values[::step], max(values, key=len, default=b"")])
     keys = tuple(dict.fromkeys(chain.from_iterable(sample)))
     if not 0 < len(keys) <= _STRUCT_KEYS_MAX:
         return None
@@ -75,17 +81,33 @@ def _as_structs(values: Sequence[bytes]) -> tuple[JsonObjects, set[int]] | None:
     except ValueError:  # msgspec rejects names that need escapes.
         return None
     structs: list[Any] = []
-    failed = set[int]()
-    remaining = map(decode, values)
-    while len(structs) < len(values):
+    rejected = set[int]()
+    misfit_count = 0
+    for start in range(0, len(values), _SLICE_LINES):
+        lines = values[start : start + _SLICE_LINES]
+        decoded, failed = _decode_all(decode, lines)
+        misfit_count += len(failed)
+        if misfit_count * _LINES_PER_MISFIT_MIN > len(values):
+            return None
+        rejected.update(map(start.__add__, _rejected(lines, decoded, failed)))
+        structs += decoded
+    return JsonObjects(structs, attributes), rejected
+
+
+def _decode_all(
+    decode: Callable[[bytes], Any], lines: Sequence[bytes]
+) -> tuple[list[Any], list[int]]:
+    """Return a struct for each line, and the indexes of the lines that got an empty one."""
+    structs: list[Any] = []
+    failed = []
+    remaining = map(decode, lines)
+    while len(structs) < len(lines):
         try:
             structs += remaining
         except (ValueError, RecursionError):
-            failed.add(len(structs))
-            structs.append(decode(b"{}"))
-            if len(failed) * _LINES_PER_MISFIT_MIN > len(values):
-                return None
-    return JsonObjects(structs, attributes), failed
+            failed.append(len(structs))
+            structs.append(decode(_EMPTY))
+    return structs, failed
 
 
 @lru_cache(maxsize=64)
@@ -99,11 +121,18 @@ def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict
     return msgspec.json.Decoder(struct, float_hook=JsonNumber).decode, attributes
 
 
-def _inexact(values: Sequence[bytes], decoded: JsonObjects) -> Iterator[int]:
+def _rejected(lines: Sequence[bytes], objects: Sequence[Any], failed: Sequence[int]) -> list[int]:
+    """Return the lines whose objects are inexact, or are empty because their decoding failed."""
+    compared = list(lines)
+    for index in failed:
+        compared[index] = _EMPTY
+    return [*failed, *_inexact(compared, objects)]
+
+
+def _inexact(values: Sequence[bytes], objects: Sequence[Any]) -> Iterator[int]:
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
     data = b"".join(values)
-    objects = decoded.objects
     has_escapes = _has_escaped_colon_or_colour(data)
     if has_escapes:
         yield from compress(count(), map(_ESCAPE_OR_COLOUR.search, values))
